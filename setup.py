@@ -163,7 +163,7 @@ def extensions() -> list[Extension]:
 def _link_order(source: str | os.PathLike[str]) -> tuple[bool, str]:
     """Return a sort key that links the code that every server needs into one contiguous block."""
     name = str(source)
-    return not any(f"refjs___{package}___" in name for package in _ALWAYS_LOADED), name
+    return not any(f"refjs___core___{package}___" in name for package in _ALWAYS_LOADED), name
 
 
 def _link_flags() -> list[str]:

@@ -11,8 +11,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from refjs.control import Control, LocalHub
+from refjs.core.wire import client
 from refjs.core_build import CORE
-from refjs.wire import client
 
 STREAMS: Final = 100
 MESSAGES: Final = 100_000

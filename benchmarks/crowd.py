@@ -19,7 +19,7 @@ from typing import Final, final
 
 from benchmarks.cases import ROOT
 from benchmarks.generated import put
-from refjs.raft import node
+from refjs.core.raft import node
 from sim.cluster.many_servers import RATE, LargeCluster, StepCost
 
 PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"

@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from time import process_time
 from unittest.mock import patch
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.cluster.deployment import Port
 from sim.exploration import search
 from sim.exploration.corpus import Corpus

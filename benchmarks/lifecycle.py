@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from benchmarks.client import Client
+from refjs.core.wire import client as wire
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess, find_nats_server
-from refjs.wire import client as wire
 
 Kind: TypeAlias = Callable[..., ServerProcess]
 

@@ -26,19 +26,19 @@ from mypy.nodes import (
 from mypy.plugin import ClassDefContext, Plugin
 
 RECORDS: Final = (
-    "refjs.types.message",
-    "refjs.wire.operations",
-    "refjs.engine.events",
-    "refjs.stream.entries",
-    "refjs.consumer.consumer",
-    "refjs.consumer.entries",
-    "refjs.consumer.pending",
-    "refjs.replica.entries",
-    "refjs.replica.outcomes",
-    "refjs.jetstream.consumers.acks",
-    "refjs.jetstream.consumers.reply_subjects",
-    "refjs.raft.messages",
-    "refjs.cluster.events",
+    "refjs.core.types.message",
+    "refjs.core.wire.operations",
+    "refjs.core.engine.events",
+    "refjs.core.stream.entries",
+    "refjs.core.consumer.consumer",
+    "refjs.core.consumer.entries",
+    "refjs.core.consumer.pending",
+    "refjs.core.replica.entries",
+    "refjs.core.replica.outcomes",
+    "refjs.core.jetstream.consumers.acks",
+    "refjs.core.jetstream.consumers.reply_subjects",
+    "refjs.core.raft.messages",
+    "refjs.core.cluster.events",
 )
 """Modules whose final classes with slots are no part of any circle."""
 

@@ -22,8 +22,8 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from benchmarks.generated import put
+from refjs.core.types.units import SECOND
 from refjs.testing.peer import find_nats_server
-from refjs.types.units import SECOND
 from sim.campaigns.pool import Pool
 from sim.histories.records import Observed
 from sim.real.runner import run_real

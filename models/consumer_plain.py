@@ -10,14 +10,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, TypeAlias, final
 
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Nak
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.replica.entries import CreateConsumer, ForConsumer
-from refjs.replica.replica import Replica
-from refjs.stream.entries import Publish
-from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
+from refjs.core.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Nak
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.replica.entries import CreateConsumer, ForConsumer
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import Publish
+from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
 
 ConsumerView: TypeAlias = tuple[tuple[int, int], ...]
 """One (status, delivery count) pair per message, followed by the pair (ack floor, 0)."""

@@ -17,8 +17,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Final, final
 
-from refjs.consumer.consumer import SHORTEST_WAIT_NS, Applied, Consumer
-from refjs.consumer.entries import (
+from refjs.core.consumer.consumer import SHORTEST_WAIT_NS, Applied, Consumer
+from refjs.core.consumer.entries import (
     Acknowledge,
     AdvanceTime,
     ConsumerEntry,
@@ -28,15 +28,15 @@ from refjs.consumer.entries import (
     Nak,
     Terminate,
 )
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import DeleteMessage, Publish
+from refjs.core.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import Nanos, Seq
 from refjs.models.explorer import Model
-from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
-from refjs.replica.replica import Replica
-from refjs.stream.entries import DeleteMessage, Publish
-from refjs.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import Nanos, Seq
 
 PROPERTY_IDS: Final = {
     "C2": "each delivery has the next consumer sequence and the correct delivery count",

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias, final
 
-from refjs.raft.durable_state import DiskStore, Recovered
+from refjs.core.raft.durable_state import DiskStore, Recovered
 
 Files: TypeAlias = dict[str, bytes]
 Write: TypeAlias = tuple[str, int, bytes]

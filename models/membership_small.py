@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from itertools import combinations, product
 from typing import Final, TypeAlias, final
 
+from refjs.core.raft.messages import Members, Peers
+from refjs.core.raft.quorum import is_single_voter_change
+from refjs.core.types.units import ServerId
 from refjs.models.explorer import Model
-from refjs.raft.messages import Members, Peers
-from refjs.raft.quorum import is_single_voter_change
-from refjs.types.units import ServerId
 
 PROPERTY_IDS: Final = {"R9": "the quorums of successive memberships overlap, for every change that refjs allows"}
 

@@ -15,11 +15,10 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.cluster.membership_change import Change, can_continue_as_sole_voter, next_membership_step
-from refjs.jetstream.api.stream_moves import make_cancel_move_entry, make_move_entry
-from refjs.models.explorer import Model
-from refjs.raft.messages import Members, Peers
-from refjs.replica.metadata_entries import (
+from refjs.core.cluster.membership_change import Change, can_continue_as_sole_voter, next_membership_step
+from refjs.core.jetstream.api.stream_moves import make_cancel_move_entry, make_move_entry
+from refjs.core.raft.messages import Members, Peers
+from refjs.core.replica.metadata_entries import (
     AssignStream,
     FinalizeStream,
     MetadataCodec,
@@ -27,9 +26,10 @@ from refjs.replica.metadata_entries import (
     ReassignStream,
     RemoveStream,
 )
-from refjs.types.config import StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.units import ServerId
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.units import ServerId
+from refjs.models.explorer import Model
 
 PROPERTY_IDS: Final = {
     "A1": "no step removes the last copy of an acknowledged message, and every leader has all committed entries",

@@ -15,23 +15,31 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, final
 
 from refjs import reference
-from refjs.consumer.consumer import Applied, Consumer
-from refjs.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, ExhaustDeliveries, Nak, Requeue
-from refjs.consumer.request_queue import PriorityOptions, PullRequest
-from refjs.jetstream.consumers.delivery import Changes, Decision, Status
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.pull_plan import Waiting, plan, status
+from refjs.core.consumer.consumer import Applied, Consumer
+from refjs.core.consumer.entries import (
+    Acknowledge,
+    AdvanceTime,
+    ConsumerEntry,
+    Deliver,
+    ExhaustDeliveries,
+    Nak,
+    Requeue,
+)
+from refjs.core.consumer.request_queue import PriorityOptions, PullRequest
+from refjs.core.jetstream.consumers.delivery import Changes, Decision, Status
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.jetstream.consumers.pull_plan import Waiting, plan, status
+from refjs.core.replica.entries import CreateConsumer, ForConsumer
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import Publish
+from refjs.core.types.config import AckPolicy, ConsumerConfig, PriorityPolicy, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.records import PinnedClient
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.models.explorer import Model
 from refjs.reference import config as reference_config
-from refjs.replica.entries import CreateConsumer, ForConsumer
-from refjs.replica.replica import Replica
-from refjs.stream.entries import Publish
-from refjs.types.config import AckPolicy, ConsumerConfig, PriorityPolicy, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.records import PinnedClient
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, Nanos, Seq
 
 PROPERTY_IDS: Final = {
     "C1": "first deliveries are in stream order and skip no message (every delivery)",

@@ -19,14 +19,14 @@ from functools import partial, reduce
 from operator import or_
 from typing import Final, TypeAlias, final
 
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import HardState, NullStore, Recovered
-from refjs.raft.encoding import encode
-from refjs.raft.messages import Message
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import ServerId
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.encoding import encode
+from refjs.core.raft.messages import Message
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import ServerId
 
 NOBODY: Final = 255
 """The value of the vote field if a server has not voted."""

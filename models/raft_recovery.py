@@ -14,12 +14,12 @@ from collections import deque
 from itertools import permutations
 from typing import Final, TypeAlias, final
 
+from refjs.core.raft.encoding import encode
+from refjs.core.raft.messages import Message
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.units import ServerId
 from refjs.models.raft_server import Server
-from refjs.raft.encoding import encode
-from refjs.raft.messages import Message
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.units import ServerId
 
 PROPERTY_IDS: Final = {
     "L1": "after the faults stop, the group elects a leader whose entries commit",

@@ -15,9 +15,9 @@ import re
 from dataclasses import dataclass, fields, replace
 from typing import Final, final
 
+from refjs.core.raft.config import RaftRules
 from refjs.models.explorer import Violation
 from refjs.models.raft_small import Scope
-from refjs.raft.config import RaftRules
 
 CHECKED: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R8")
 """The properties that the simulator checks when it replays a counterexample."""

@@ -5,10 +5,9 @@ from __future__ import annotations
 from functools import cache
 from typing import TypeAlias, final
 
-from refjs.models.drive import LOG, Drive, Files, open_log_store
-from refjs.raft.durable_state import HardState, NullStore, Recovered
-from refjs.raft.encoding import decode_entry, encode, encode_entry
-from refjs.raft.messages import (
+from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.encoding import decode_entry, encode, encode_entry
+from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRejected,
@@ -20,8 +19,9 @@ from refjs.raft.messages import (
     SnapshotHeld,
     VoteReply,
 )
-from refjs.raft.node import Raft
-from refjs.raft.outbox import Ready
+from refjs.core.raft.node import Raft
+from refjs.core.raft.outbox import Ready
+from refjs.models.drive import LOG, Drive, Files, open_log_store
 
 Line: TypeAlias = tuple[int, bytes]
 """A log entry in the form that the models compare, which is its term and its encoded bytes."""

@@ -25,15 +25,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias, final
 
-from refjs.models.drive import Drive, Files, open_log_store
-from refjs.models.explorer import Found, Model
-from refjs.models.group_table import Behaviour, GroupTable, Step, indexes_of_set_bits
-from refjs.models.raft_recovery import Recovery
-from refjs.models.raft_server import Line, Server, describe_message
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import NullStore, Recovered, Store
-from refjs.raft.encoding import encode
-from refjs.raft.messages import (
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import NullStore, Recovered, Store
+from refjs.core.raft.encoding import encode
+from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRejected,
@@ -41,10 +36,15 @@ from refjs.raft.messages import (
     SnapshotHeld,
     VoteReply,
 )
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import ServerId
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import ServerId
+from refjs.models.drive import Drive, Files, open_log_store
+from refjs.models.explorer import Found, Model
+from refjs.models.group_table import Behaviour, GroupTable, Step, indexes_of_set_bits
+from refjs.models.raft_recovery import Recovery
+from refjs.models.raft_server import Line, Server, describe_message
 
 PROPERTY_IDS: Final = {
     "R1": "election safety: at most one server is leader in a term",

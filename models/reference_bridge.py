@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from refjs import reference
+from refjs.core.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, Skipped, Stored
+from refjs.core.types.config import Discard, Retention, StorageKind, StreamConfig
 from refjs.reference.message import Message
-from refjs.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, Skipped, Stored
-from refjs.types.config import Discard, Retention, StorageKind, StreamConfig
 
 Reply: TypeAlias = reference.PubAck | reference.ApiError | int
 """A reply from the reference model, which is a publish ack, an error, or the number of messages removed."""

@@ -17,20 +17,20 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Final, final
 
-from refjs.consumer.consumer import SHORTEST_WAIT_NS, Applied
-from refjs.consumer.entries import Acknowledge, AdvanceTime, Deliver
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.consumer.consumer import SHORTEST_WAIT_NS, Applied
+from refjs.core.consumer.entries import Acknowledge, AdvanceTime, Deliver
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
+from refjs.core.replica.outcomes import GroupOutcome
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import Duplicate, Publish, Stored
+from refjs.core.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.wire import headers
 from refjs.models.consumer_small import Known
 from refjs.models.explorer import Model
-from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
-from refjs.replica.outcomes import GroupOutcome
-from refjs.replica.replica import Replica
-from refjs.stream.entries import Duplicate, Publish, Stored
-from refjs.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND, Nanos, Seq
-from refjs.wire import headers
 
 PROPERTY_IDS: Final = {
     "P2": "each sequence identifies one message, whichever server is leader",

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, TypeAlias, final
 from zlib import crc32
 
-import refjs.raft
+import refjs.core.raft
 from refjs.models.explorer import Level, LevelStore
 from refjs.models.raft_small import RaftModel
 
@@ -110,7 +110,7 @@ class SavedLevels(LevelStore[int]):
 def _build_checkpoint_header(model: RaftModel) -> bytes:
     """Return the file header, which contains the scope and a hash of the Raft and model source code."""
     code = sha256()
-    for folder in (Path(refjs.raft.__file__).parent, Path(__file__).parent):
+    for folder in (Path(refjs.core.raft.__file__).parent, Path(__file__).parent):
         for path in sorted(folder.glob("*.py")):
             code.update(path.name.encode() + path.read_bytes())
     head = {"refjs models": _FORMAT, "scope": repr(model.scope), "code": code.hexdigest()}

@@ -15,6 +15,12 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from refjs import reference
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.stream.entries import DeleteMessage, Expire, Publish, Purge, StreamEntry
+from refjs.core.stream.snapshot import read_stream, write_stream
+from refjs.core.stream.stream import Stream
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND, Nanos
 from refjs.models.explorer import Model
 from refjs.models.reference_bridge import (
     Reply,
@@ -25,12 +31,6 @@ from refjs.models.reference_bridge import (
 )
 from refjs.reference import PubAck, StreamConfig
 from refjs.reference.message import Message
-from refjs.storage.codec import Reader, Writer
-from refjs.stream.entries import DeleteMessage, Expire, Publish, Purge, StreamEntry
-from refjs.stream.snapshot import read_stream, write_stream
-from refjs.stream.stream import Stream
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND, Nanos
 
 PROPERTY_IDS: Final = {
     "P2": "each sequence identifies one message, and the stream holds the same messages as the reference (every state)",

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from refjs.types.guarantee import Guarantee
+from refjs.core.types.guarantee import Guarantee
 from sim.app.entry_point import NotSimulatedError
 from sim.app.host import START_MS
 from sim.app.timeline import LOCATION

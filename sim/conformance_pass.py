@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.plans.actions import Play
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import pick_one

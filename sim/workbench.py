@@ -12,12 +12,12 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.durations import Duration, nanoseconds
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import SECOND, Nanos, Seq
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
 
 _ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND

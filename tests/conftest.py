@@ -22,8 +22,8 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
+import refjs.core.types.units
 import refjs.terminal
-import refjs.types.units
 from refjs.testing.peer import find_nats_server
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
@@ -57,7 +57,7 @@ _REAL_SOCKETS: Final = (
     "tests/unit/testing/",
 )
 
-CORE_IS_COMPILED = not str(refjs.types.units.__file__).endswith(".py")
+CORE_IS_COMPILED = not str(refjs.core.types.units.__file__).endswith(".py")
 
 
 def pytest_report_header() -> str:

@@ -17,8 +17,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
 from refjs.testing.peer import built_nats_server, find_nats_server
-from refjs.types.profile import DEFAULT, RELEASES, Profile, profile
 
 MODULE: Final = f"github.com/nats-io/nats-server/v2@v{DEFAULT.release}"
 _NAME: Final = f"nats-server {DEFAULT.release}"

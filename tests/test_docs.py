@@ -64,7 +64,7 @@ def stale_references(docstring: str) -> Iterator[str]:
         if not any(ROOT.glob(f"{path}*")):
             yield path
     for name in _DOTTED_NAME.findall(docstring):
-        if not any(is_defined(root, name.split(".")) for root in (ROOT, ROOT / "refjs")):
+        if not any(is_defined(root, name.split(".")) for root in (ROOT, ROOT / "refjs", ROOT / "refjs" / "core")):
             yield name
 
 
@@ -87,8 +87,10 @@ def test_paths_and_modules_named_in_docstrings_exist() -> None:
         for name in stale_references(str(node.value.value))
     ]
     assert stale == []
-    sample = "``storage.usage``, ``refjs.raft.following``, docs/gone.md, ``refjs.raft.node.Raft``, docs/README.md."
-    assert sorted(stale_references(sample)) == ["docs/gone.md", "refjs.raft.following", "storage.usage"]
+    sample = (
+        "``storage.usage``, ``refjs.core.raft.following``, docs/gone.md, ``refjs.core.raft.node.Raft``, docs/README.md."
+    )
+    assert sorted(stale_references(sample)) == ["docs/gone.md", "refjs.core.raft.following", "storage.usage"]
 
 
 @cache

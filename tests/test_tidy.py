@@ -49,7 +49,9 @@ def test_nothing_outside_inherits_from_the_core() -> None:
 def test_classes_and_their_bases_are_compiled_together() -> None:
     """No class that pyproject.toml leaves interpreted is a base or a subclass of a compiled class."""
     assert list(tidy.parted(SHIPPED, frozenset(core_modules()))) == []
-    sample = Source("refjs/types/sample.py", "from refjs.account.account import Account\nclass A(Account): ...")
+    sample = Source(
+        "refjs/core/types/sample.py", "from refjs.core.account.account import Account\nclass A(Account): ..."
+    )
     assert len(list(tidy.parted([sample], frozenset({sample.name})))) == 1
 
 
@@ -74,14 +76,16 @@ def test_pyproject_lists_the_core_packages_consistently() -> None:
     """The lists of core packages in pyproject.toml agree with one another and with the folders."""
     config = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]
     contracts = {contract["id"]: contract for contract in config["importlinter"]["contracts"]}
-    packages = [f"refjs.{package}" for package in CORE_PACKAGES]
+    packages = [f"refjs.core.{package}" for package in CORE_PACKAGES]
     assert contracts["sans-io"]["source_modules"] == packages
     drivers = ["refjs.server", "refjs.conform", "refjs.control", "refjs.testing"]
     assert contracts["upstairs"]["source_modules"] == [*packages, *drivers]
     assert config["mypy"]["overrides"][0]["module"] == [*(f"{package}.*" for package in packages), "refjs.models.*"]
     banned = config["ruff"]["lint"]["flake8-tidy-imports"]["banned-api"]
     assert sorted(banned) == sorted(set(contracts["sans-io"]["forbidden_modules"]) - {"simpy"})
-    assert [package for package in CORE_PACKAGES if not (ROOT / "refjs" / package / "__init__.py").is_file()] == []
+    assert [
+        package for package in CORE_PACKAGES if not (ROOT / "refjs" / "core" / package / "__init__.py").is_file()
+    ] == []
 
 
 # --- the rules themselves --------------------------------------------------------------------------------------
@@ -113,7 +117,7 @@ SAMPLES: Final = [
     (tidy.hostility, "class A(RuntimeError): ...", "RuntimeError"),
     (tidy.hostility, "class A(Enum):\n    def __init__(self) -> None: ...", "enum with its own"),
     (tidy.hostility, "@dataclass\nclass A:\n    x: Final[int]", "Final field"),
-    (tidy.heirs, "from refjs.account.crypto import Crypto\nclass A(Crypto): ...", "inherits from Crypto"),
+    (tidy.heirs, "from refjs.core.account.crypto import Crypto\nclass A(Crypto): ...", "inherits from Crypto"),
     (Contracts([]).missing, "def f() -> None: ...", "f has no docstring"),
     (Contracts([]).missing, "class A:\n    '''A.'''\n    def f(self) -> None: ...", "f has no docstring"),
 ]
@@ -122,13 +126,13 @@ SAMPLES: Final = [
 @pytest.mark.parametrize(("rule", "text", "complaint"), SAMPLES, ids=[f"{n}-{s[2]}" for n, s in enumerate(SAMPLES)])
 def test_each_lint_rule_flags_its_bad_sample(rule: Rule, text: str, complaint: str) -> None:
     """Every rule complains about a sample that breaks it."""
-    assert complaint in broken(rule, [Source("refjs/types/sample.py", text)])
+    assert complaint in broken(rule, [Source("refjs/core/types/sample.py", text)])
 
 
 def test_lint_rules_accept_good_code() -> None:
     """No rule complains about valid code, including an override without its own docstring."""
     good = Source(
-        "refjs/types/sample.py",
+        "refjs/core/types/sample.py",
         "'''A module.'''\n"
         "class Base(ABC):\n    '''A seam.'''\n    def f(self) -> int:\n        '''Return it.'''\n"
         "@final\nclass Derived(Base):\n    '''Ours.'''\n    def f(self) -> int:\n        return 7 // 2\n"
@@ -141,4 +145,4 @@ def test_lint_rules_accept_good_code() -> None:
 
 def test_lint_rules_see_every_core_package() -> None:
     """The rules above see files from every core package. An empty list of files would pass every rule."""
-    assert {Path(source.name).parts[1] for source in CORE} == set(CORE_PACKAGES)
+    assert {Path(source.name).parts[2] for source in CORE} == set(CORE_PACKAGES)

@@ -1,12 +1,12 @@
 """The connection, timer and disk events that an embedding application passes to a ``Broker``.
 
-The events for configuration files, TLS and leaf nodes are specific to ``refjs serve``. ``refjs.engine.events`` defines
-the complete set of events.
+The events for configuration files, TLS and leaf nodes are specific to ``refjs serve``. ``refjs.core.engine.events``
+defines the complete set of events.
 
 See docs/reference/python-api.md.
 """
 
-from refjs.engine.events import (
+from refjs.core.engine.events import (
     ConnectionClosed,
     ConnectionOpened,
     DeadlineReached,

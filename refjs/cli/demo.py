@@ -21,9 +21,9 @@ from nats.js.api import StorageType
 from refjs.cli.subcommand import run as run_subcommand
 from refjs.conform import Report, TargetError, Verdict, run_vectors
 from refjs.conform.releases import known_failure_baseline
+from refjs.core.types.profile import RELEASES
 from refjs.terminal import Progress, escape_control_chars
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, distributed_nats_server
-from refjs.types.profile import RELEASES
 from sim.commands import command as sim
 
 if TYPE_CHECKING:

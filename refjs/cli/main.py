@@ -102,7 +102,7 @@ def _dispatch_command(arguments: list[str]) -> int:
         return OK if arguments else WRONG_USAGE
     name, rest = arguments[0], arguments[1:]
     if name in ("--version", "-v"):
-        release = importlib.import_module("refjs.types.profile").DEFAULT.release
+        release = importlib.import_module("refjs.core.types.profile").DEFAULT.release
         core = CORE if COMPILED else ": ".join(filter(None, (CORE, reason_core_not_compiled())))
         sys.stdout.write(f"refjs {refjs.__version__} (behaves as nats-server v{release})\ncore {core}\n")
         return OK

@@ -6,13 +6,13 @@ import asyncio
 import json
 from typing import Final
 
-from refjs.api_json.delivery_requests import decode_pull_request
 from refjs.client_suite.scenarios import Effect, FrameKind
 from refjs.control.rules import api_error_by_code
 from refjs.control.traffic import classify_inbound, classify_outbound
-from refjs.types.message import Message
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
+from refjs.core.api_json.delivery_requests import decode_pull_request
+from refjs.core.types.message import Message
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 
 _PAYLOAD_MAX: Final = 1 << 20
 

@@ -15,13 +15,13 @@ from refjs.client_suite import frames
 from refjs.client_suite.record import FailedError, Harm, Transcript
 from refjs.client_suite.scenarios import Effect, FrameKind
 from refjs.client_suite.servers import HOST, Server
+from refjs.core.subject.grammar import matches
+from refjs.core.types.message import Message
+from refjs.core.wire import encode
+from refjs.core.wire.client import ClientParser, InfoReceived, MsgReceived
+from refjs.core.wire.operations import Connect, Subscribe, Unsubscribe, Violation
+from refjs.core.wire.parser import Parser
 from refjs.explain.phrases import printable
-from refjs.subject.grammar import matches
-from refjs.types.message import Message
-from refjs.wire import encode
-from refjs.wire.client import ClientParser, InfoReceived, MsgReceived
-from refjs.wire.operations import Connect, Subscribe, Unsubscribe, Violation
-from refjs.wire.parser import Parser
 
 RETRIES_MAX: Final = 30
 RETRY_SECONDS: Final = 2.5

@@ -13,7 +13,7 @@ import msgspec
 
 from refjs.conform.command import UsageError
 from refjs.conform.levels import Level
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 
 Asset: TypeAlias = Literal["stream", "pull", "push", "bucket", "history", "objects"]
 FrameKind: TypeAlias = Literal[

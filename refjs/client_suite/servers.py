@@ -14,10 +14,10 @@ from urllib.parse import urlsplit
 from refjs.client_suite.scenarios import Asset, SuiteError
 from refjs.control.client import AsyncControl
 from refjs.control.fields import Json
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, ServerNotReadyError, ServerProcess
-from refjs.types.units import SECOND
-from refjs.wire import client
 
 HOST: Final = "127.0.0.1"
 SUBJECT: Final = "orders"

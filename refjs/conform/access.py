@@ -13,8 +13,8 @@ from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 
-from refjs.account.claims import nkey
 from refjs.conform.redaction import JWT, SEED, read_key_file, redact_url, split_urls
+from refjs.core.account.claims import nkey
 
 Address: TypeAlias = tuple[str, int]
 

@@ -12,7 +12,7 @@ import re
 from pathlib import Path
 from typing import Final, final
 
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 ID: Final = re.compile(r"[A-Z]{2,4}(?:-[A-Z0-9]+)?-\d{3,5}")
 

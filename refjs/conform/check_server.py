@@ -19,8 +19,8 @@ from refjs.conform.releases import resolve_to_patch_release
 from refjs.conform.run import LinkFactory, Report, run, with_deviations_as_failures
 from refjs.conform.survey import Survey, run_basic_vectors
 from refjs.conform.vector import VectorError
-from refjs.types.profile import DEFAULT
-from refjs.types.profile import profile as profile_of_release
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.profile import profile as profile_of_release
 
 IN_PROCESS: Final = "in-process"
 """The special URL that selects an in-process refjs broker, which uses no sockets and runs in virtual time."""

@@ -41,9 +41,9 @@ from refjs.conform.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.profile import profile as profile_of_release
 from refjs.terminal import Progress, escape_control_chars, make_console
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.profile import profile as profile_of_release
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.conform.releases import reference_release_for
 from refjs.conform.vector import Vector, VectorError, load
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 VECTORS: Final = Path(__file__).parent / "vectors"
 NO_FEATURE: Final = "the server does not announce "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Generic, Protocol, TypeVar, assert_never
 
-from refjs.engine.events import (
+from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
     ConnectionClosed,
@@ -18,9 +18,9 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.types.log_line import LogLine
-from refjs.types.units import ConnId, Nanos
-from refjs.wire.parser import Parser
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.units import ConnId, Nanos
+from refjs.core.wire.parser import Parser
 
 EPOCH: Final[Nanos] = 1_700_000_000_000_000_000
 """The default start of virtual time: 2023-11-14T22:13:20Z."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from refjs.wire import headers
+from refjs.core.wire import headers
 
 _LONGEST_STATUS: Final = 9
 

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.broker.broker import Broker
 from refjs.conform.driver import EPOCH, Driver, Steps
 from refjs.conform.link import Arrival, Link, TargetError
 from refjs.conform.vector import Need, Operation, Stop
-from refjs.engine.events import Effect, Event
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
-from refjs.types.profile import DEFAULT, profile
-from refjs.types.units import MICROSECOND, MILLISECOND, ConnId, Nanos
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.events import Effect, Event
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.units import MICROSECOND, MILLISECOND, ConnId, Nanos
 
 __all__ = ["EPOCH", "BrokerLink", "Steps", "in_process", "new_broker"]
 

@@ -64,10 +64,10 @@ from refjs.conform.vector import (
     check_step_size,
     parse_duration,
 )
-from refjs.lazy_dataclass import dataclass
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client
-from refjs.wire.client import MsgReceived, ProtocolError
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client
+from refjs.core.wire.client import MsgReceived, ProtocolError
 
 STANDARD_OPTIONS: Final[dict[str, object]] = {
     "verbose": False,

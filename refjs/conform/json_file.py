@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
 from refjs.conform.matching import Json, format_for_report
-from refjs.types.saved_text import as_utf8
+from refjs.core.types.saved_text import as_utf8
 
 _MAX_DIGITS: Final = 400
 """The limit on the digits in a number, which still lets a vector send a number that overflows a 64-bit float."""

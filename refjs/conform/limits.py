@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Callable
 from typing import Final
 
-from refjs.types.units import HOUR
+from refjs.core.types.units import HOUR
 
 MAX_JOBS: Final = 1000
 """The maximum number of concurrent vectors. Each vector needs a thread and a few sockets."""

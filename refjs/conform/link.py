@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, Protocol, final
 
 from refjs.conform.access import Address, TargetError, access_of, parse_url
 from refjs.conform.vector import Need, Operation, Vector
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 
 __all__ = ["CANNOT_CONNECT", "NOT_CHECKED", "Arrival", "Link", "SocketLink", "TargetError", "parse_url"]
 

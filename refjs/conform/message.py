@@ -19,7 +19,7 @@ from refjs.conform.matching import (
     substitute_variables,
 )
 from refjs.conform.vector import Message
-from refjs.wire.client import MsgReceived
+from refjs.core.wire.client import MsgReceived
 
 
 class Received(NamedTuple):

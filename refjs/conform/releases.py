@@ -1,6 +1,6 @@
 """Selects the nats-server release to check a server against, and lists the vectors that each release fails.
 
-The profile of a nats-server release (``refjs.types.profile``) describes the release's intended behaviour, and
+The profile of a nats-server release (``refjs.core.types.profile``) describes the release's intended behaviour, and
 ``releases.json`` lists the release's known bugs. ``python -m tests.tools.releases`` generates ``releases.json`` by
 running every vector on every release.
 """
@@ -13,7 +13,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from refjs.types.profile import DEFAULT, RELEASES
+from refjs.core.types.profile import DEFAULT, RELEASES
 
 RECORD: Final = Path(__file__).with_name("releases.json")
 _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")

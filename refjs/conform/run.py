@@ -24,8 +24,8 @@ from refjs.conform.matching import PatternError, Scope, substitute_in_text
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.timeouts import TimeoutTracker, truncate_before_failure
 from refjs.conform.vector import Need, Request, Vector, VectorError
-from refjs.lazy_dataclass import dataclass
-from refjs.types.units import Nanos
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.units import Nanos
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"

@@ -17,7 +17,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
 from refjs.conform.vector import Pub, Send, Sub, Vector
 from refjs.conform.vector import Request as VectorRequest
-from refjs.subject.grammar import has_wildcards, matches
+from refjs.core.subject.grammar import has_wildcards, matches
 
 _RAW_OPERATION: Final = re.compile(r"^(sub|h?pub)[ \t]+(\S+)", re.IGNORECASE | re.MULTILINE)
 _NOT_GENERATED: Final = frozenset({Level.CORE, Level.HEADERS, Level.AUTHENTICATION, Level.CLUSTERING})

@@ -8,8 +8,16 @@ from dataclasses import field
 from typing import final
 
 from refjs.conform.frames import decode_utf8_lossless
-from refjs.lazy_dataclass import dataclass
-from refjs.wire.client import PONG, ClientParser, ErrReceived, InfoReceived, MsgReceived, PingReceived, PongReceived
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.wire.client import (
+    PONG,
+    ClientParser,
+    ErrReceived,
+    InfoReceived,
+    MsgReceived,
+    PingReceived,
+    PongReceived,
+)
 
 
 @final

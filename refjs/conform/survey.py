@@ -21,7 +21,7 @@ from refjs.conform.owned.server_pool import NO_SETTING, ServerPool
 from refjs.conform.run import BLOCKED, NO_LEVEL, LinkFactory, Outcome, Report, Verdict, probe_version_and_features, run
 from refjs.conform.selection import SUBSCRIPTIONS, Selection
 from refjs.conform.vector import Expect, Pub, Recv, Request, Vector
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 _RAW_DELIVERY: Final = re.compile(r"^H?MSG ", re.MULTILINE)
 _RAW_REPLY: Final = re.compile(r"^(?:MSG(?: \S+){4}|HMSG(?: \S+){5})\r$", re.MULTILINE)

@@ -10,7 +10,7 @@ from typing import Final, final
 from refjs.conform.endpoint import PUBLISH, api_endpoint_of_subject
 from refjs.conform.interpreter import NOTHING_RECEIVED, TIMEOUT, Failure, step_index_from_location
 from refjs.conform.vector import Repeat, Request, Step, Vector
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 
 _ENOUGH: Final = 3
 """An endpoint counts as unsupported after this number of timeouts, unless a vector has used it successfully."""

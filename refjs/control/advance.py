@@ -12,8 +12,8 @@ from refjs.control.clock import LATEST, check_time_in_range
 from refjs.control.core_state import DataTimer
 from refjs.control.fields import ControlError, Json, Moment, format_value_for_error
 from refjs.control.reactions import Silence
-from refjs.types.time_text import format_duration, format_time
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.time_text import format_duration, format_time
+from refjs.core.types.units import SECOND, Nanos
 
 if TYPE_CHECKING:
     from refjs.control.sandbox import Sandbox

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from typing import Final, final
 
 from refjs.control.fields import ControlError, Moment
-from refjs.types.time_text import format_time, parse_time
-from refjs.types.units import Nanos
+from refjs.core.types.time_text import format_time, parse_time
+from refjs.core.types.units import Nanos
 
 EARLIEST: Final = parse_time("1971-01-01T00:00:00Z")
 LATEST: Final = parse_time("2100-01-01T00:00:00Z")

@@ -14,7 +14,7 @@ from refjs.control.client import read_snapshot_file, write_snapshot_file
 from refjs.control.fields import BYTES, CONFIG, FLAG, TEXTS, ControlError, Field, Json
 from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
 from refjs.control.remote import Remote
-from refjs.types.quoting import escape_unprintable
+from refjs.core.types.quoting import escape_unprintable
 
 OK: Final = 0
 REFUSED: Final = 1

@@ -11,10 +11,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol, assert_never, final
 
-from refjs.account.connection_kind import ConnectionKind
-from refjs.api_json.delivery_requests import decode_pull_request
-from refjs.broker.broker import Broker
-from refjs.cluster.events import NodeEffect, NodeEvent
 from refjs.control import traffic
 from refjs.control.api import Api
 from refjs.control.fields import ControlError, Json
@@ -22,19 +18,23 @@ from refjs.control.operations import SUBJECT_PREFIX, TOKEN_VARIABLE
 from refjs.control.reactions import Reactions
 from refjs.control.rules import Action, Rule, match_rules
 from refjs.control.traffic import Traffic
-from refjs.engine.connection import Connection
-from refjs.engine.events import CloseConnection, ConnectionOpened, Received, Send
+from refjs.core.account.connection_kind import ConnectionKind
+from refjs.core.api_json.delivery_requests import decode_pull_request
+from refjs.core.broker.broker import Broker
+from refjs.core.cluster.events import NodeEffect, NodeEvent
+from refjs.core.engine.connection import Connection
+from refjs.core.engine.events import CloseConnection, ConnectionOpened, Received, Send
+from refjs.core.subject.grammar import matches
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.message import Message
+from refjs.core.types.units import Nanos, Subject
+from refjs.core.wire import encode, headers
+from refjs.core.wire.client import PING, ClientParser, MsgReceived, PingReceived
+from refjs.core.wire.operations import Connect, Operation, Pong
 from refjs.explain import Recorder
 from refjs.explain.phrases import backtick, printable
 from refjs.explain.record import Decision, single_seq_ranges
 from refjs.server.listen import at
-from refjs.subject.grammar import matches
-from refjs.types.guarantee import Guarantee
-from refjs.types.message import Message
-from refjs.types.units import Nanos, Subject
-from refjs.wire import encode, headers
-from refjs.wire.client import PING, ClientParser, MsgReceived, PingReceived
-from refjs.wire.operations import Connect, Operation, Pong
 
 _CONTROL: Final = SUBJECT_PREFIX.encode()
 _INJECTED: Final = "Injected Fault"

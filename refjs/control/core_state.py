@@ -15,19 +15,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from refjs.cluster.weakening import list_stream_hosts
-from refjs.engine.logs import LocalLogs
-from refjs.jetstream.consumers.pull_requests import PullRequests
-from refjs.jetstream.consumers.push_delivery import PushDelivery
-from refjs.replica.metadata_entries import read_assignments, write_assignments
-from refjs.replica.replica import Replica
-from refjs.types.config import StorageKind
-from refjs.types.units import Nanos
+from refjs.core.cluster.weakening import list_stream_hosts
+from refjs.core.engine.logs import LocalLogs
+from refjs.core.jetstream.consumers.pull_requests import PullRequests
+from refjs.core.jetstream.consumers.push_delivery import PushDelivery
+from refjs.core.replica.metadata_entries import read_assignments, write_assignments
+from refjs.core.replica.replica import Replica
+from refjs.core.types.config import StorageKind
+from refjs.core.types.units import Nanos
 
 if TYPE_CHECKING:
-    from refjs.broker.broker import Broker
-    from refjs.jetstream.consumers.consumer_host import ConsumerHost
-    from refjs.jetstream.streams.stream_host import StreamHost
+    from refjs.core.broker.broker import Broker
+    from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+    from refjs.core.jetstream.streams.stream_host import StreamHost
 
 
 class DataTimer(NamedTuple):

@@ -6,7 +6,7 @@ from bisect import bisect_left, insort
 from collections.abc import Mapping
 from typing import final
 
-from refjs.storage.disk import DiskError, DiskFull
+from refjs.core.storage.disk import DiskError, DiskFull
 
 
 @final
@@ -27,7 +27,7 @@ class _File:
 
 @final
 class VolatileDisk:
-    """A ``refjs.storage.disk.Disk`` on which appended data is durable only after an fsync.
+    """A ``refjs.core.storage.disk.Disk`` on which appended data is durable only after an fsync.
 
     Every other kind of write is durable immediately, together with all earlier writes. A power failure therefore leaves
     the files as they were at some earlier moment.

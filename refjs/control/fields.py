@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any, Final, TypeAlias, final
 
-from refjs.subject.grammar import is_valid_pattern
-from refjs.types.time_text import TimeTextError, parse_duration, parse_time
-from refjs.types.units import Nanos
+from refjs.core.subject.grammar import is_valid_pattern
+from refjs.core.types.time_text import TimeTextError, parse_duration, parse_time
+from refjs.core.types.units import Nanos
 
 Json: TypeAlias = dict[str, Any]
 """A JSON object: a request, a reply or a schema."""

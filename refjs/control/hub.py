@@ -19,20 +19,20 @@ from importlib import import_module
 from itertools import count
 from typing import Any, Final, final
 
-from refjs.account.claims.claim_fields import ClaimsError
 from refjs.control.clock import TestClock, new_clock
 from refjs.control.fields import ControlError, Json, unknown_name_error
 from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE
 from refjs.control.sandbox import Sandbox
 from refjs.control.snapshot_file import Snapshot
+from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.types.log_line import Level
+from refjs.core.types.time_text import format_duration, format_time
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.listen import ListenError, Sockets, StartError, advertised_addresses, listen, split_address
 from refjs.server.log.logs import Log
 from refjs.server.options import MonitorConfig, ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
-from refjs.types.log_line import Level
-from refjs.types.time_text import format_duration, format_time
-from refjs.types.units import SECOND, Nanos
 
 _SANDBOXES_MAX: Final = 256
 _SEED_BITS: Final = 53

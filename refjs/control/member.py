@@ -9,19 +9,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol, final
 
-from refjs.broker.broker import Broker
-from refjs.broker.monitoring.pages import Answer
-from refjs.cluster.events import NodeEffect, NodeEvent, SendPeer
-from refjs.cluster.logs import META
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
-from refjs.cluster.weakening import Weakening
 from refjs.control import core_state
 from refjs.control.clock import TestClock
 from refjs.control.conversation import Conversation, Shared
 from refjs.control.disk import VolatileDisk
 from refjs.control.http import HttpApi
-from refjs.engine.events import (
+from refjs.core.broker.broker import Broker
+from refjs.core.broker.monitoring.pages import Answer
+from refjs.core.cluster.events import NodeEffect, NodeEvent, SendPeer
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.weakening import Weakening
+from refjs.core.engine.events import (
     CloseConnection,
     ConnectionClosed,
     ConnectionOpened,
@@ -33,14 +33,14 @@ from refjs.engine.events import (
     Stopping,
     SyncDisk,
 )
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.log_line import Level, LogLine
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import ConnId, Nanos, ServerId
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.server import Dependencies, Server
-from refjs.types.guarantee import Guarantee
-from refjs.types.log_line import Level, LogLine
-from refjs.types.rng import Rng
-from refjs.types.units import ConnId, Nanos, ServerId
 
 _FLUSH: Final = DeadlineReached()
 """The event with which a member makes its event loop collect the pending effects."""

@@ -32,7 +32,7 @@ from refjs.control.fields import (
     make_enum_field_type,
     make_integer_field_type,
 )
-from refjs.types.guarantee import Guarantee
+from refjs.core.types.guarantee import Guarantee
 
 SUBJECT_PREFIX: Final = "$REFJS."
 PAGE_PATH: Final = "/refjs/"

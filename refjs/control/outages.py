@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.cluster.logs import META
 from refjs.control.fields import ControlError, Json, unknown_name_error
 from refjs.control.member import Member
 from refjs.control.rules import Action, Rule, api_error_by_code, check
 from refjs.control.sandbox import Outage, Sandbox, leader_of
-from refjs.engine.events import DeadlineReached
-from refjs.types.config import Placement
-from refjs.types.guarantee import Guarantee
-from refjs.types.rng import Rng
-from refjs.types.time_text import format_duration
-from refjs.types.units import Nanos
+from refjs.core.cluster.logs import META
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.types.config import Placement
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.rng import Rng
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import Nanos
 
 _RULES_MAX: Final = 1000
 

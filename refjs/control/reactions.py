@@ -18,15 +18,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias, final
 
 from refjs.control import core_state
 from refjs.control.awaited_clients import SLICES, AwaitedClients
-from refjs.jetstream.consumers import acks
-from refjs.types.config import AckPolicy
-from refjs.types.units import SECOND, Nanos, Seq, Subject
+from refjs.core.jetstream.consumers import acks
+from refjs.core.types.config import AckPolicy
+from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 
 if TYPE_CHECKING:
     from refjs.control.traffic import Traffic
-    from refjs.jetstream.consumers.consumer_host import ConsumerHost
-    from refjs.jetstream.streams.stream_host import StreamHost
-    from refjs.types.message import Message
+    from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+    from refjs.core.jetstream.streams.stream_host import StreamHost
+    from refjs.core.types.message import Message
 
 _Key: TypeAlias = tuple[str, str]
 """The names of a stream and one of its consumers."""

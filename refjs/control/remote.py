@@ -13,8 +13,8 @@ from urllib.parse import unquote, urlsplit
 
 from refjs.control.fields import DURATION, ControlError, Json
 from refjs.control.operations import API_PATH, SUBJECT_PREFIX
-from refjs.types.units import SECOND
-from refjs.wire import client, headers
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client, headers
 
 _CONNECT_SECONDS: Final = 5.0
 _REPLY_SECONDS: Final = 60.0

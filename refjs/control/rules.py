@@ -8,13 +8,13 @@ from enum import StrEnum, unique
 from typing import Final, final
 
 from refjs.control.fields import ControlError
-from refjs.errors import table
-from refjs.errors.table import ApiError
-from refjs.subject.grammar import matches
-from refjs.types.rng import Rng
-from refjs.types.time_text import format_duration
-from refjs.types.units import Nanos
-from refjs.wire import headers
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.subject.grammar import matches
+from refjs.core.types.rng import Rng
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import Nanos
+from refjs.core.wire import headers
 
 _CHANCE_SCALE: Final = 1 << 32
 _NO_RESPONDERS: Final = headers.build(b"503", [])

@@ -16,10 +16,6 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Final, final
 
-from refjs.broker.broker import Broker
-from refjs.cluster import codec
-from refjs.cluster.events import PeerFound, PeerLost, PeerReceived, SendPeer
-from refjs.cluster.weakening import list_stream_hosts
 from refjs.control import core_state
 from refjs.control.api import Api
 from refjs.control.clock import TestClock
@@ -31,14 +27,18 @@ from refjs.control.member import Member
 from refjs.control.reactions import Reactions
 from refjs.control.rules import Rule
 from refjs.control.snapshot_file import Snapshot
-from refjs.engine.events import DeadlineReached
+from refjs.core.broker.broker import Broker
+from refjs.core.cluster import codec
+from refjs.core.cluster.events import PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.weakening import list_stream_hosts
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.types.config import StorageKind
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from refjs.explain import Recorder
-from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.server.log.logs import Log
-from refjs.types.config import StorageKind
-from refjs.types.guarantee import Guarantee
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
 _DRIFT_MAX: Final = 2 * MILLISECOND
 """While the clock is stopped, the real-time timers are corrected at most this often."""

@@ -14,6 +14,8 @@ from typing import Final
 from refjs.control.http import is_loopback
 from refjs.control.hub import Hub
 from refjs.control.operations import API_PATH, PAGE_PATH, SUBJECT_PREFIX, TOKEN_VARIABLE
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands import running
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
@@ -21,8 +23,6 @@ from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions
 from refjs.server.ports import ANY_HOST, RANDOM_PORT
-from refjs.types.log_line import Level
-from refjs.types.units import MINUTE, SECOND
 
 _LOOPBACK: Final = "127.0.0.1"
 _IDLE_TIMEOUT: Final = 60 * MINUTE

@@ -8,9 +8,9 @@ from refjs.control import snapshots
 from refjs.control.clock import TestClock, new_clock
 from refjs.control.fields import ControlError, Json, Moment, unknown_name_error
 from refjs.control.server_config import apply_config
-from refjs.types.guarantee import ON_NATS_SERVER, Guarantee
-from refjs.types.time_text import format_time
-from refjs.types.units import Nanos
+from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import Nanos
 
 if TYPE_CHECKING:
     from refjs.control.hub import Hub

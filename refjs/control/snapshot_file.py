@@ -4,7 +4,7 @@ A snapshot holds data, not Python objects: the clock, the files of each server i
 encoding of each memory stream. Restoring a snapshot does not change it.
 
 A snapshot file consists of the line ``refjs snapshot 1``, the SHA-256 hash of the rest, and the fields in the encoding
-of ``refjs.storage.codec``.
+of ``refjs.core.storage.codec``.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from typing import Final, final
 
 from refjs.control.clock import EARLIEST, LATEST
 from refjs.control.fields import ControlError
-from refjs.storage.codec import CorruptData, Reader, Writer
-from refjs.types.units import Nanos
+from refjs.core.storage.codec import CorruptData, Reader, Writer
+from refjs.core.types.units import Nanos
 
 _MAGIC: Final = b"refjs snapshot "
 _HEAD: Final = _MAGIC + b"1\n"

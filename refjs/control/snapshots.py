@@ -9,9 +9,9 @@ from refjs.control import core_state
 from refjs.control.clock import TestClock
 from refjs.control.fields import ControlError, Json, unknown_name_error
 from refjs.control.snapshot_file import DAMAGED, Snapshot, decode_snapshot_file
-from refjs.storage.codec import CorruptData
-from refjs.storage.disk import DiskError
-from refjs.types.time_text import format_time
+from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.disk import DiskError
+from refjs.core.types.time_text import format_time
 
 if TYPE_CHECKING:
     from refjs.control.hub import Hub

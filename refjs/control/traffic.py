@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from refjs.jetstream.consumers.reply_subjects import has_all_ack_tokens, parse_clamped_number, to_v1_subject
-from refjs.types.units import Seq, Subject
+from refjs.core.jetstream.consumers.reply_subjects import has_all_ack_tokens, parse_clamped_number, to_v1_subject
+from refjs.core.types.units import Seq, Subject
 
 _ACK: Final = b"$JS.ACK."
 _VERBS_WITH_OBJECT: Final = frozenset((b"MSG", b"LEADER", b"PEER", b"DURABLE"))

@@ -11,6 +11,8 @@ from typing import Final
 
 from refjs.conform.access import TargetError
 from refjs.conform.flags import add_login_and_tls_flags
+from refjs.core.types.time_text import parse_duration
+from refjs.core.types.units import SECOND, Nanos
 from refjs.examine.examination import UNKNOWN, Report, answer_or_list_problems, listen_and_collect_facts
 from refjs.examine.live_facts import LiveFacts
 from refjs.examine.monitoring import Monitoring
@@ -21,8 +23,6 @@ from refjs.explain.causes import Symptom
 from refjs.explain.phrases import describe_duration
 from refjs.lazy_names import missing_extra_message
 from refjs.terminal import escape_control_chars
-from refjs.types.time_text import parse_duration
-from refjs.types.units import SECOND, Nanos
 
 _DURATION_MAX: Final = 3600 * SECOND
 _DIGITS_MAX: Final = 19

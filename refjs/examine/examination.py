@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from refjs.core.types.units import Nanos
 from refjs.examine.listener import Listener
 from refjs.examine.live_facts import LiveFacts
 from refjs.examine.monitoring import Monitoring
@@ -14,7 +15,6 @@ from refjs.explain.answer import Explanation, Question, answer_question, format_
 from refjs.explain.facts import StreamFacts, UnseenError
 from refjs.explain.phrases import format_count
 from refjs.explain.problems import dedupe_and_add_fix_commands, find_problems
-from refjs.types.units import Nanos
 
 STATUSES: Final = ("ok", "warning", "critical", "unknown")
 """The status for each exit code, as monitoring checks define them."""

@@ -6,12 +6,12 @@ import base64
 import json
 from typing import Final, final
 
-from refjs.api_json.consumer_requests import CONSUMER_CONFIG, read_consumer_config
-from refjs.api_json.fields import decode_leniently
-from refjs.api_json.stream_config_request import STREAM_CONFIG, stream_config_of
-from refjs.types.config import ConsumerConfig, StreamConfig
-from refjs.types.time_text import TimeTextError, parse_time
-from refjs.types.units import Nanos
+from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG, read_consumer_config
+from refjs.core.api_json.fields import decode_leniently
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG, stream_config_of
+from refjs.core.types.config import ConsumerConfig, StreamConfig
+from refjs.core.types.time_text import TimeTextError, parse_time
+from refjs.core.types.units import Nanos
 
 _NUMBER_LIMIT: Final = 1 << 64
 

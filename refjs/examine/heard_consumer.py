@@ -5,8 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import final
 
-from refjs.api_json.delivery_requests import decode_nak_delay
-from refjs.consumer.consumer import ack_wait_of
+from refjs.core.api_json.delivery_requests import decode_nak_delay
+from refjs.core.consumer.consumer import ack_wait_of
+from refjs.core.jetstream.consumers import acks
+from refjs.core.types.config import ConsumerConfig
+from refjs.core.types.units import Seq
+from refjs.core.wire.client import MsgReceived
 from refjs.examine.fields import Fields
 from refjs.examine.live_facts import LiveFacts
 from refjs.explain import ack_mistakes, advice, consumer_log
@@ -14,10 +18,6 @@ from refjs.explain.advice import ACK_SOONER
 from refjs.explain.causes import Severity
 from refjs.explain.phrases import backtick, describe_duration, printable
 from refjs.explain.record import Decision, single_seq_ranges
-from refjs.jetstream.consumers import acks
-from refjs.types.config import ConsumerConfig
-from refjs.types.units import Seq
-from refjs.wire.client import MsgReceived
 
 
 @final

@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, final
 
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from refjs.examine.live_facts import LiveFacts
 from refjs.explain import advice
 from refjs.explain.causes import Severity
 from refjs.explain.facts import StreamFacts, UnseenError
 from refjs.explain.phrases import backtick, describe_duration, printable
 from refjs.explain.record import Decision
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
 
 _EXPECTATIONS: Final = (
     b"Nats-Expected-Last-Subject-Sequence",

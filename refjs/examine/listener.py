@@ -11,6 +11,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
+from refjs.core.subject.grammar import patterns_overlap
+from refjs.core.types.config import AckPolicy, ConsumerConfig
+from refjs.core.wire.client import MsgReceived
 from refjs.examine.fields import Fields
 from refjs.examine.heard_consumer import HeardConsumer
 from refjs.examine.heard_publishes import HeardPublishes
@@ -23,9 +26,6 @@ from refjs.explain.client_log import PROBES, parse_stream_and_consumer
 from refjs.explain.facts import StreamFacts, UnseenError
 from refjs.explain.phrases import backtick, format_count, join_first_few, printable
 from refjs.explain.record import Decision, single_seq_ranges
-from refjs.subject.grammar import patterns_overlap
-from refjs.types.config import AckPolicy, ConsumerConfig
-from refjs.wire.client import MsgReceived
 
 _ALREADY_EXISTS: Final = (10013, 10058, 10148)
 """Many applications create first, and update after one of these errors."""

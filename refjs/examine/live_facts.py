@@ -9,6 +9,8 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Final, final
 
+from refjs.core.types.config import ConsumerConfig, StreamConfig
+from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.examine import server_rules
 from refjs.examine.fields import Fields
 from refjs.examine.monitoring import Monitoring
@@ -27,8 +29,6 @@ from refjs.explain.facts import (
 from refjs.explain.phrases import backtick, printable
 from refjs.explain.record import Decision, Record
 from refjs.explain.servers import explain_lost_quorum
-from refjs.types.config import ConsumerConfig, StreamConfig
-from refjs.types.units import SECOND, Nanos, Seq
 
 _MESSAGES_MAX: Final = 2_000
 _BYTES_MAX: Final = 64 << 20

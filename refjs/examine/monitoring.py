@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 from urllib.parse import urlencode
 
 from refjs.conform.redaction import redact_url
+from refjs.core.types.units import SECOND
 from refjs.examine.fields import Fields
 from refjs.examine.reader import Read, Reader, RequestError
 from refjs.explain.phrases import printable
-from refjs.types.units import SECOND
 
 _PAGE_MAX: Final = 64 << 20
 _CLOSED: Final = 1

@@ -11,14 +11,14 @@ from typing import Final, final
 from refjs.conform.access import TargetError
 from refjs.control.fields import ControlError, Json
 from refjs.control.operations import OPERATIONS
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import MILLISECOND
 from refjs.examine.examination import answer_or_list_problems
 from refjs.examine.live_facts import LiveFacts
 from refjs.examine.monitoring import Monitoring
 from refjs.examine.server_rules import label_client
 from refjs.explain.answer import Question, QuestionError
 from refjs.explain.overview import LISTED_MAX, Overview, Selection
-from refjs.types.time_text import format_time
-from refjs.types.units import MILLISECOND
 
 _INTERVAL_SECONDS: Final = 5
 """The shortest time between two examinations, or between two attempts to connect."""

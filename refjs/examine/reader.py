@@ -11,10 +11,10 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform.access import TargetError
 from refjs.conform.link import Link
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire import client as wire
 from refjs.examine.fields import Fields
 from refjs.explain.phrases import backtick, describe_duration, printable
-from refjs.types.units import SECOND, Nanos
-from refjs.wire import client as wire
 
 CLIENT_NAME: Final = "refjs explain"
 API: Final = "$JS.API"

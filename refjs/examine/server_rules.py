@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.core.types.units import SECOND, Nanos
 from refjs.examine.fields import Fields
 from refjs.explain import advice
 from refjs.explain.causes import Severity
 from refjs.explain.phrases import backtick, printable
 from refjs.explain.record import Decision
-from refjs.types.units import SECOND, Nanos
 
 _NEARLY_FULL: Final = 0.95
 _RECENT: Final = 600 * SECOND

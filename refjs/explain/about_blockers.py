@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from refjs.core.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
+from refjs.core.types.units import SECOND, Seq
 from refjs.explain.causes import Severity
 from refjs.explain.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
 from refjs.explain.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.record import Decision, Delivery
-from refjs.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
-from refjs.types.units import SECOND, Seq
 
 PATIENCE: Final = 30 * SECOND
 """A busy consumer often waits for a moment. Waiting is a problem only after this time."""

@@ -5,6 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, final
 
+from refjs.core.subject.grammar import matches
+from refjs.core.types.config import AckPolicy, DeliverPolicy, Retention
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import Seq
 from refjs.explain import about_repeats, consumer_log
 from refjs.explain.about_blockers import Blockers
 from refjs.explain.about_removals import infer_removal_reason
@@ -12,10 +16,6 @@ from refjs.explain.causes import Severity
 from refjs.explain.facts import ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
 from refjs.explain.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.record import CONSUMER_CREATED, Decision, decisions_since_creation
-from refjs.subject.grammar import matches
-from refjs.types.config import AckPolicy, DeliverPolicy, Retention
-from refjs.types.time_text import format_time
-from refjs.types.units import Seq
 
 _NOTEWORTHY: Final = (
     *("fault", "late_ack", "malformed_ack", "needless_ack", "nak_ignores_backoff", "redelivered", "terminated"),

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from refjs.core.types.config import Discard
+from refjs.core.wire import headers
 from refjs.explain.about_removals import find_reached_limit, is_delete_marker
 from refjs.explain.advice import SUBJECT_SEQUENCE
 from refjs.explain.facts import StreamFacts
 from refjs.explain.fixes import stream_edit_command
 from refjs.explain.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.record import Decision
-from refjs.types.config import Discard
-from refjs.wire import headers
 
 
 def explain_full_stream(stream: StreamFacts) -> list[Decision]:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from refjs.core.types.config import Discard, Retention
+from refjs.core.types.units import Seq
+from refjs.core.wire import headers
 from refjs.explain.about_blockers import PATIENCE
 from refjs.explain.advice import advice_for_eviction
 from refjs.explain.causes import Severity
 from refjs.explain.facts import Facts, MessageFacts, StreamFacts
 from refjs.explain.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.record import Decision
-from refjs.types.config import Discard, Retention
-from refjs.types.units import Seq
-from refjs.wire import headers
 
 
 def find_reached_limit(stream: StreamFacts) -> tuple[str, int] | None:

@@ -5,7 +5,11 @@ from __future__ import annotations
 from itertools import combinations, islice
 from typing import Final
 
-from refjs.consumer.consumer import patterns_of
+from refjs.core.consumer.consumer import patterns_of
+from refjs.core.subject.grammar import patterns_overlap
+from refjs.core.types.config import DeliverPolicy, Retention
+from refjs.core.types.units import Nanos, Seq
+from refjs.core.wire import headers
 from refjs.explain.advice import ACK_SOONER, advice_for_nak
 from refjs.explain.causes import Severity
 from refjs.explain.client_log import find_misspelled_headers
@@ -13,10 +17,6 @@ from refjs.explain.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts
 from refjs.explain.fixes import duplicate_window_command
 from refjs.explain.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.record import CONSUMER_CREATED, CONSUMER_ENDED, Decision
-from refjs.subject.grammar import patterns_overlap
-from refjs.types.config import DeliverPolicy, Retention
-from refjs.types.units import Nanos, Seq
-from refjs.wire import headers
 
 _KEEP_POSITION: Final = "Use one durable consumer with a fixed name and no `inactive_threshold`, and do not delete it."
 _PAIRS_MAX: Final = 10_000

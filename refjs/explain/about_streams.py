@@ -7,6 +7,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from refjs.core.subject.grammar import patterns_overlap
+from refjs.core.types.config import StorageKind
+from refjs.core.types.units import Seq
 from refjs.explain.about_blockers import PATIENCE
 from refjs.explain.about_consumers import ConsumerState
 from refjs.explain.about_publishes import explain_full_stream
@@ -16,9 +19,6 @@ from refjs.explain.causes import Severity
 from refjs.explain.facts import Facts, Origin, StreamFacts, UnseenError, collect_rule_findings
 from refjs.explain.phrases import backtick, format_count, join_first_few, printable
 from refjs.explain.record import Decision
-from refjs.subject.grammar import patterns_overlap
-from refjs.types.config import StorageKind
-from refjs.types.units import Seq
 
 _CONSUMERS_MAX: Final = 20
 """The number of consumers whose view of a message is explained, unless the question names a consumer."""

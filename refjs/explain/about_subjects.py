@@ -6,12 +6,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from refjs.core.subject.grammar import matches, patterns_overlap
 from refjs.explain.about_streams import explain_message, explain_missing_stream
 from refjs.explain.causes import Severity
 from refjs.explain.facts import Facts, StreamFacts, UnseenError
 from refjs.explain.phrases import backtick, join_first_few, printable
 from refjs.explain.record import Decision, Publication
-from refjs.subject.grammar import matches, patterns_overlap
 
 _OTHER_ACCOUNT: Final = "PRO-ACC-002"
 _REFUSALS: Final = (

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from refjs.api_json.delivery_requests import decode_nak_delay
-from refjs.explain.advice import ACK_SOONER
-from refjs.explain.phrases import backtick, describe_duration
-from refjs.explain.record import Decision, Record, single_seq_ranges
-from refjs.explain.servers import Servers
-from refjs.jetstream.consumers import acks
-from refjs.jetstream.consumers.reply_subjects import (
+from refjs.core.api_json.delivery_requests import decode_nak_delay
+from refjs.core.jetstream.consumers import acks
+from refjs.core.jetstream.consumers.reply_subjects import (
     AckPosition,
     has_all_ack_tokens,
     parse_clamped_number,
     to_v1_subject,
 )
-from refjs.types.config import AckPolicy
-from refjs.types.message import Message
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.config import AckPolicy
+from refjs.core.types.message import Message
+from refjs.core.types.units import Nanos, Seq
+from refjs.explain.advice import ACK_SOONER
+from refjs.explain.phrases import backtick, describe_duration
+from refjs.explain.record import Decision, Record, single_seq_ranges
+from refjs.explain.servers import Servers
 
 
 class AckSubject(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.types.config import ConsumerConfig, Retention, StreamConfig
+from refjs.core.types.config import ConsumerConfig, Retention, StreamConfig
 
 ACK_SOONER: Final = (
     "Raise `ack_wait`, or send in-progress acks while the handler runs. The ack wait also runs in the client's buffer, "

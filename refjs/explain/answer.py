@@ -7,8 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, final
 
-from refjs.account.config import GLOBAL
-from refjs.engine.connection import Connection
+from refjs.core.account.config import GLOBAL
+from refjs.core.engine.connection import Connection
+from refjs.core.subject.grammar import has_wildcards, matches
+from refjs.core.types.time_text import format_time
 from refjs.explain import about_streams, problems
 from refjs.explain.about_consumers import ConsumerState
 from refjs.explain.about_subjects import explain_subject
@@ -19,8 +21,6 @@ from refjs.explain.phrases import backtick, client_label, format_count, join_fir
 from refjs.explain.record import CONSUMER_ENDED, Decision
 from refjs.explain.recorded_facts import RecordedFacts
 from refjs.explain.recorder import Recorder
-from refjs.subject.grammar import has_wildcards, matches
-from refjs.types.time_text import format_time
 
 HISTORY_MAX: Final = 50
 """The number of past decisions in an explanation."""

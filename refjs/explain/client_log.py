@@ -8,18 +8,18 @@ from difflib import get_close_matches
 from itertools import islice
 from typing import Final, NamedTuple, final
 
-from refjs.engine.connection import Connection
-from refjs.engine.engine import Engine
+from refjs.core.engine.connection import Connection
+from refjs.core.engine.engine import Engine
+from refjs.core.subject.grammar import has_wildcards
+from refjs.core.types.message import Message
+from refjs.core.wire import headers
+from refjs.core.wire.operations import Connect, Operation, Subscribe
 from refjs.explain import ack_mistakes, advice
 from refjs.explain.consumer_log import get_or_create_delivery
 from refjs.explain.phrases import backtick, client_label, printable
 from refjs.explain.record import SUBJECTS_MAX, Decision, Publication, Record, put_and_evict_oldest
 from refjs.explain.servers import Servers
 from refjs.explain.stream_log import rejection_decision
-from refjs.subject.grammar import has_wildcards
-from refjs.types.message import Message
-from refjs.wire import headers
-from refjs.wire.operations import Connect, Operation, Subscribe
 
 _CONTROL: Final = b"$REFJS."
 _API: Final = b"$JS.API."

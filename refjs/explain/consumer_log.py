@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from refjs.consumer import entries
-from refjs.consumer.consumer import Applied, Consumer, ack_wait_of, patterns_of
-from refjs.engine.observer import Change
+from refjs.core.consumer import entries
+from refjs.core.consumer.consumer import Applied, Consumer, ack_wait_of, patterns_of
+from refjs.core.engine.observer import Change
+from refjs.core.replica.entries import CreateConsumer, ForConsumer
+from refjs.core.replica.outcomes import ConsumerGone
+from refjs.core.subject.grammar import patterns_overlap
+from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StreamConfig
+from refjs.core.types.units import MILLISECOND, Nanos, Seq
 from refjs.explain.advice import advice_for_nak
 from refjs.explain.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.record import ROUTINE_MAX, Decision, Delivery, Record, put_and_evict_oldest, single_seq_ranges
-from refjs.replica.entries import CreateConsumer, ForConsumer
-from refjs.replica.outcomes import ConsumerGone
-from refjs.subject.grammar import patterns_overlap
-from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StreamConfig
-from refjs.types.units import MILLISECOND, Nanos, Seq
 
 CHECK_UNIT: Final = "Check the unit. The API takes nanoseconds, and each client library has its own convention."
 SHORT: Final[Nanos] = 100 * MILLISECOND

@@ -15,11 +15,11 @@ from functools import cached_property
 from itertools import takewhile
 from typing import Final, NamedTuple, final
 
-from refjs.consumer.consumer import ack_wait_of, patterns_of
+from refjs.core.consumer.consumer import ack_wait_of, patterns_of
+from refjs.core.subject.grammar import matches
+from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig, StreamSource
+from refjs.core.types.units import Nanos, Seq
 from refjs.explain.record import ClientKey, Decision, Record, decisions_since_creation
-from refjs.subject.grammar import matches
-from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig, StreamSource
-from refjs.types.units import Nanos, Seq
 
 RECENT_MAX: Final = 30
 """The number of a stream's newest sequences that the rules compare with each other."""

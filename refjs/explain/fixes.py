@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import shlex
 
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.facts import ConsumerFacts, StreamFacts
-from refjs.types.time_text import format_duration
-from refjs.types.units import SECOND, Nanos
 
 
 def format_command(action: str, names: list[str], *flags: str) -> str:

@@ -11,15 +11,15 @@ from functools import cached_property
 from itertools import islice
 from typing import Final, NamedTuple, final
 
-from refjs.api_json.config_json import consumer_config_json, stream_config_json
+from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
+from refjs.core.types.time_text import format_time
+from refjs.core.wire import headers
 from refjs.explain.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
 from refjs.explain.phrases import client_label, printable
 from refjs.explain.problems import dedupe_and_add_fix_commands, find_problems
 from refjs.explain.record import Decision
 from refjs.explain.recorded_facts import RecordedFacts
 from refjs.explain.recorder import Recorder
-from refjs.types.time_text import format_time
-from refjs.wire import headers
 
 LISTED_MAX: Final = 200
 """The number of problems, of streams, of consumers per stream and of connections that an overview lists."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from refjs.engine.connection import Connection
-from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
+from refjs.core.engine.connection import Connection
+from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 
 TEXT_MAX: Final = 256
 """The number of characters of a client's text that the record keeps."""

@@ -7,13 +7,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from refjs.core.types.units import Seq
 from refjs.explain import about_publishes, about_removals, about_repeats, about_streams, fixes
 from refjs.explain.about_blockers import PATIENCE
 from refjs.explain.about_consumers import ConsumerState
 from refjs.explain.about_subjects import explain_subject
 from refjs.explain.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
 from refjs.explain.record import CONSUMER_ENDED, Decision
-from refjs.types.units import Seq
 
 _CONSUMERS_MAX: Final = 50
 """The number of a stream's consumers that are examined for a symptom. Those with the largest backlog are chosen."""

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from heapq import merge
 from typing import Final, TypeAlias, TypeVar, final
 
+from refjs.core.types.config import ConsumerConfig
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import Nanos, Seq
 from refjs.explain.causes import SEVERITIES, Severity
-from refjs.types.config import ConsumerConfig
-from refjs.types.time_text import format_time
-from refjs.types.units import Nanos, Seq
 
 ROUTINE_MAX: Final = 50_000
 """The number of routine decisions to keep: stored messages, deliveries, acks and removals by a limit."""

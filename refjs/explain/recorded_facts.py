@@ -6,6 +6,8 @@ import json
 from functools import cached_property
 from typing import TYPE_CHECKING, final
 
+from refjs.core.jetstream.consumers.push_delivery import PushDelivery
+from refjs.core.stream.search import last_matching_message, next_matching_message
 from refjs.explain.facts import (
     ConsumerFacts,
     Contents,
@@ -19,16 +21,14 @@ from refjs.explain.facts import (
     UnseenError,
 )
 from refjs.explain.servers import Servers, StreamView, list_reachable_peers
-from refjs.jetstream.consumers.push_delivery import PushDelivery
-from refjs.stream.search import last_matching_message, next_matching_message
 
 if TYPE_CHECKING:
-    from refjs.consumer.consumer import Consumer
+    from refjs.core.consumer.consumer import Consumer
+    from refjs.core.jetstream.streams.stream_host import StreamHost
+    from refjs.core.types.message import StoredMessage
+    from refjs.core.types.units import Nanos, Seq
     from refjs.explain.record import ClientKey, Decision, Record
     from refjs.explain.recorder import Recorder
-    from refjs.jetstream.streams.stream_host import StreamHost
-    from refjs.types.message import StoredMessage
-    from refjs.types.units import Nanos, Seq
 
 
 @final

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import final
 
-from refjs.broker.broker import Broker
-from refjs.consumer.consumer import Consumer
-from refjs.engine.connection import Connection
-from refjs.engine.observer import Change
+from refjs.core.broker.broker import Broker
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.engine.connection import Connection
+from refjs.core.engine.observer import Change
+from refjs.core.types.message import Message
+from refjs.core.types.units import Nanos
+from refjs.core.wire.operations import Operation
 from refjs.explain.client_log import ClientLog
 from refjs.explain.phrases import backtick, join_first_few
 from refjs.explain.record import Decision, Record
 from refjs.explain.servers import Servers
 from refjs.explain.stream_log import StreamLog
-from refjs.types.message import Message
-from refjs.types.units import Nanos
-from refjs.wire.operations import Operation
 
 
 @final
@@ -61,7 +61,7 @@ class Recorder:
 
 @final
 class _ServerObserver:
-    """The ``refjs.engine.observer.Observer`` of one server."""
+    """The ``refjs.core.engine.observer.Observer`` of one server."""
 
     def __init__(self, recorder: Recorder, broker: Broker, start: int) -> None:
         self._engine = broker.engine

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple, final
 
-from refjs.broker.broker import Broker
+from refjs.core.broker.broker import Broker
 from refjs.explain.phrases import backtick, client_label, format_count, join_first_few
 from refjs.explain.record import ClientKey, Decision
 
 if TYPE_CHECKING:
-    from refjs.engine.connection import Connection
-    from refjs.jetstream.streams.stream_host import StreamHost
-    from refjs.replica.metadata_entries import AssignStream
-    from refjs.types.config import StreamConfig
-    from refjs.types.units import Nanos
+    from refjs.core.engine.connection import Connection
+    from refjs.core.jetstream.streams.stream_host import StreamHost
+    from refjs.core.replica.metadata_entries import AssignStream
+    from refjs.core.types.config import StreamConfig
+    from refjs.core.types.units import Nanos
 
 
 class StreamView(NamedTuple):

@@ -6,12 +6,9 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.consumer.consumer import Consumer
-from refjs.engine.observer import Change
-from refjs.explain import advice, consumer_log
-from refjs.explain.phrases import backtick, describe_duration, printable
-from refjs.explain.record import RARE_MAX, Decision, Record, put_and_evict_oldest, single_seq_ranges
-from refjs.replica.entries import (
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.engine.observer import Change
+from refjs.core.replica.entries import (
     Adopt,
     CreateConsumer,
     DeleteConsumer,
@@ -21,9 +18,9 @@ from refjs.replica.entries import (
     ReleaseForConsumer,
     RemoveUnneeded,
 )
-from refjs.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, is_rollup, list_rollup_purges
-from refjs.stream.copied import Copied
-from refjs.stream.entries import (
+from refjs.core.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, is_rollup, list_rollup_purges
+from refjs.core.stream.copied import Copied
+from refjs.core.stream.entries import (
     DeleteMessage,
     Duplicate,
     Expire,
@@ -36,10 +33,13 @@ from refjs.stream.entries import (
     Skipped,
     Stored,
 )
-from refjs.types.config import Retention
-from refjs.types.message import StoredMessage
-from refjs.types.units import SECOND, Nanos, Seq, Subject
-from refjs.wire import headers
+from refjs.core.types.config import Retention
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import SECOND, Nanos, Seq, Subject
+from refjs.core.wire import headers
+from refjs.explain import advice, consumer_log
+from refjs.explain.phrases import backtick, describe_duration, printable
+from refjs.explain.record import RARE_MAX, Decision, Record, put_and_evict_oldest, single_seq_ranges
 
 _RANGES_MAX: Final = 64
 """The number of sequence ranges in one decision. A larger removal is split into several decisions."""

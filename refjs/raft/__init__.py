@@ -1,28 +1,14 @@
-"""The Raft consensus algorithm as a sans-IO state machine.
+"""The public API of ``refjs.core.raft``: Raft as a sans-IO state machine (see docs/reference/python-api.md)."""
 
-The application that embeds Raft provides the network, the disk and the clock, as docs/reference/python-api.md
-describes. "The paper" in this package is Ongaro and Ousterhout's "In Search of an Understandable Consensus Algorithm",
-and "the thesis" is Ongaro's dissertation.
-
-- ``messages`` defines the messages between servers, and ``encoding`` serializes them.
-- ``config`` defines the settings of a group.
-- ``state`` holds the per-server state from Figure 2 of the paper.
-- ``election``, ``leader`` and ``follower`` implement the rules that change the state.
-- ``quorum`` tracks the group's membership and quorum size.
-- ``outbox`` holds each message back until the state that the message depends on is durable.
-- ``durable_state`` stores the persistent state through the ``Disk`` interface.
-- ``node.Raft`` is the entry point, and ``cluster.group.GroupLog`` adapts it to the ``Log`` interface.
-"""
-
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import Entry, EntryKind, Message, Snapshot
-from refjs.raft.node import Raft
-from refjs.raft.outbox import Ready
-from refjs.storage.disk import Disk
-from refjs.storage.memory import MemoryDisk
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import Entry, EntryKind, Message, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.raft.outbox import Ready
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 
 __all__ = [
     "SECOND",

@@ -13,13 +13,13 @@ import time
 from pathlib import Path
 from typing import Final, final
 
-from refjs.account.claims.jwt import issued_at
-from refjs.account.claims.nkey import Role, is_public_key
-from refjs.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED
+from refjs.core.account.claims.jwt import issued_at
+from refjs.core.account.claims.nkey import Role, is_public_key
+from refjs.core.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED
+from refjs.core.types.saved_text import as_utf8
+from refjs.core.types.units import SECOND
 from refjs.server.machine.syncs import sync_descriptor
 from refjs.server.options import ResolverConfig, ResolverKind
-from refjs.types.saved_text import as_utf8
-from refjs.types.units import SECOND
 
 FULL: Final = "jwt store is full"
 _SUFFIX: Final = ".jwt"

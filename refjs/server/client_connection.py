@@ -9,14 +9,14 @@ from collections import deque
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.account.connection_kind import ConnectionKind, Cookies, TlsState
-from refjs.engine.closed_connections import close_reason_for_error
-from refjs.engine.events import ConnectionOpened, Received, TlsEstablished
+from refjs.core.account.connection_kind import ConnectionKind, Cookies, TlsState
+from refjs.core.engine.closed_connections import close_reason_for_error
+from refjs.core.engine.events import ConnectionOpened, Received, TlsEstablished
+from refjs.core.types.message import Message
+from refjs.core.wire.parser import MAXIMUM_PAYLOAD, Parser, max_body_size
 from refjs.server.connection import Host, SocketConnection
 from refjs.server.layers.transport import Transport
 from refjs.server.options import Limits
-from refjs.types.message import Message
-from refjs.wire.parser import MAXIMUM_PAYLOAD, Parser, max_body_size
 
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
 _STALL_MILLISECONDS: Final = 2

@@ -6,16 +6,16 @@ import asyncio
 from abc import abstractmethod
 from typing import Final, Protocol
 
-from refjs.account.connection_kind import TlsState
-from refjs.engine.events import Event
+from refjs.core.account.connection_kind import TlsState
+from refjs.core.engine.events import Event
+from refjs.core.types.log_line import Level
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import SECOND, ConnId, Nanos
 from refjs.server.layers.transport import Layer, Transport
 from refjs.server.listen import at
 from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
 from refjs.server.options import Limits
-from refjs.types.log_line import Level
-from refjs.types.time_text import format_duration
-from refjs.types.units import SECOND, ConnId, Nanos
 
 _MAPPED_IPV4: Final = "::ffff:"
 _CONGESTED_BYTES: Final = (3, 4)

@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar, assert_never, final
 
-from refjs.cluster.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
-from refjs.engine.events import (
+from refjs.core.cluster.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
+from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
     ConnectionClosed,
@@ -33,6 +33,11 @@ from refjs.engine.events import (
     Stopping,
     SyncDisk,
 )
+from refjs.core.storage.cipher import Keyring
+from refjs.core.storage.disk import DiskError
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.units import SECOND, ConnId, Nanos
+from refjs.core.wire.operations import Pong
 from refjs.server.client_connection import ClientConnection
 from refjs.server.connection import SocketConnection
 from refjs.server.log import protocol_trace
@@ -42,22 +47,17 @@ from refjs.server.machine.descriptors import connection_capacity
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_thread import SyncThread
 from refjs.server.options import Limits
-from refjs.storage.cipher import Keyring
-from refjs.storage.disk import DiskError
-from refjs.types.log_line import LogLine
-from refjs.types.units import SECOND, ConnId, Nanos
-from refjs.wire.operations import Pong
 
 if TYPE_CHECKING:
-    from refjs.broker.monitoring.pages import Answer
-    from refjs.cluster import node as cluster
+    from refjs.core.broker.monitoring.pages import Answer
+    from refjs.core.cluster import node as cluster
     from refjs.server.machine.files import FileDisk
 
 E = TypeVar("E")
 
 
 class Machine(Protocol):
-    """The interface shared by ``refjs.broker.broker.Broker`` and ``refjs.cluster.node.Node``."""
+    """The interface shared by ``refjs.core.broker.broker.Broker`` and ``refjs.core.cluster.node.Node``."""
 
     @property
     def max_payload(self) -> int:

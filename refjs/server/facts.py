@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from refjs.engine.process_info import ServerFacts
+from refjs.core.engine.process_info import ServerFacts
+from refjs.core.types.json_members import Members, json_array
+from refjs.core.types.json_text import encode_string_array
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.layers import certificates
 from refjs.server.machine.capacity import Capacity
 from refjs.server.machine.gauges import format_build_version, runtime_version
 from refjs.server.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
-from refjs.types.json_members import Members, json_array
-from refjs.types.json_text import encode_string_array
-from refjs.types.units import SECOND, Nanos
 
 
 def config_for_monitoring(

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from refjs.core.types.log_line import Level
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.sizes import format_size
 from refjs.server.machine.capacity import Capacity
 from refjs.server.options import CIPHER_NAMES, ServerOptions
 from refjs.server.settings import unsupported
-from refjs.types.log_line import Level
-from refjs.types.profile import DEFAULT
-from refjs.types.sizes import format_size
 
 _PAYLOAD_MAX: Final = 8 << 20
 FEATURE_FLAGS: Final = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
+from refjs.core.types.log_line import Level
 from refjs.server.client_connection import ClientConnection
 from refjs.server.layers.transport import Transport
 from refjs.server.log.logs import Log
-from refjs.types.log_line import Level
 
 _WINDOW_SECONDS: Final = 1.0
 

@@ -8,7 +8,7 @@ from nacl.exceptions import CryptoError
 from nacl.public import Box, PrivateKey, PublicKey
 from nacl.signing import SigningKey
 
-from refjs.account.claims.nkey import NkeyError, Role, decode_public_key, encode_public_key
+from refjs.core.account.claims.nkey import NkeyError, Role, decode_public_key, encode_public_key
 
 _VERSION: Final = b"xkv1"
 """The version prefix of an encrypted message (a sealed box)."""

@@ -6,11 +6,11 @@ import asyncio
 import random
 from typing import Final
 
-from refjs.cluster.events import Retiring
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced
+from refjs.core.cluster.events import Retiring
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.event_loop import EventLoop
-from refjs.types.units import SECOND, Nanos
 
 _HANDING_OVER: Final[Nanos] = SECOND
 

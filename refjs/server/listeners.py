@@ -11,7 +11,8 @@ import asyncio
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.engine.announcement import Announcement, Endpoint
+from refjs.core.engine.announcement import Announcement, Endpoint
+from refjs.core.types.log_line import Level
 from refjs.server.event_loop import EventLoop
 from refjs.server.handshake_rate import HandshakeRate, Rejected
 from refjs.server.layers import tls_layer
@@ -32,7 +33,6 @@ from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ServerOptions, TlsConfig
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.websocket_listener import WebSocketListener
-from refjs.types.log_line import Level
 
 _EVERYBODY_FIRST: Final = 'Clients that are not using "TLS Handshake First" option will fail to connect'
 

@@ -1,4 +1,4 @@
-"""Routes monitoring requests (``-m``) by path to the pages in ``refjs.broker.monitoring`` (EVT-MON-001)."""
+"""Routes monitoring requests (``-m``) by path to the pages in ``refjs.core.broker.monitoring`` (EVT-MON-001)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import Final, NamedTuple, TypeAlias, final
 from urllib.parse import unquote, unquote_plus
 
-from refjs.broker.monitoring.pages import COUNTED, COUNTED_IF_READABLE, Answer
+from refjs.core.broker.monitoring.pages import COUNTED, COUNTED_IF_READABLE, Answer
 from refjs.server.machine.gauges import Gauges
 
 Look: TypeAlias = Callable[[str, Mapping[str, str]], Answer | None]

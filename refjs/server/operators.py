@@ -7,23 +7,23 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from refjs.account.claims.account_errors import find_account_errors
-from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import OperatorClaims, read_account_jwt, read_operator_jwt, read_user_jwt
-from refjs.account.claims.jwt import Verify, decode_jwt, is_algorithm_allowed
-from refjs.account.claims.nkey import Role, is_public_key
-from refjs.account.claims.trust import Trust, validity_period_error
-from refjs.account.config import SYSTEM, SecurityConfig, TrustConfig
-from refjs.account.external_services import ClaimStore, MemoryClaims
+from refjs.core.account.claims.account_errors import find_account_errors
+from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.account.claims.claim_token import OperatorClaims, read_account_jwt, read_operator_jwt, read_user_jwt
+from refjs.core.account.claims.jwt import Verify, decode_jwt, is_algorithm_allowed
+from refjs.core.account.claims.nkey import Role, is_public_key
+from refjs.core.account.claims.trust import Trust, validity_period_error
+from refjs.core.account.config import SYSTEM, SecurityConfig, TrustConfig
+from refjs.core.account.external_services import ClaimStore, MemoryClaims
+from refjs.core.types.log_line import Level
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import SECOND
 from refjs.server.claim_files import ClaimFiles
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
-from refjs.types.log_line import Level
-from refjs.types.profile import DEFAULT
-from refjs.types.quoting import go_quote
-from refjs.types.time_text import format_time
-from refjs.types.units import SECOND
 
 _FILES: Final = (ResolverKind.FULL, ResolverKind.CACHE)
 _NO_SYSTEM: Final = (

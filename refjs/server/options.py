@@ -1,7 +1,7 @@
 """The server options, as set by flags and configuration files, with nats-server's defaults.
 
 An empty string means that an option is unset. Durations are in nanoseconds and sizes are in bytes. Users and accounts
-are defined in ``refjs.account.config``.
+are defined in ``refjs.core.account.config``.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from enum import Enum, unique
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from refjs.account.config import NO_LIMIT, ConnectionType, Permissions, SecurityConfig
-from refjs.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
-from refjs.lazy_dataclass import dataclass
+from refjs.core.account.config import NO_LIMIT, ConnectionType, Permissions, SecurityConfig
+from refjs.core.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import MINUTE, SECOND, Nanos
 from refjs.server.ports import ANY_HOST, DEFAULT_PORT
-from refjs.types.profile import DEFAULT
-from refjs.types.units import MINUTE, SECOND, Nanos
 
 VERSION: Final = DEFAULT.release
 """The nats-server version that refjs emulates and reports to clients."""

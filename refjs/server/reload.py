@@ -7,7 +7,10 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final, NamedTuple, TypeVar
 
-from refjs.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
+from refjs.core.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
+from refjs.core.types.sizes import format_size
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import Nanos
 from refjs.server.conf.values import ConfigError
 from refjs.server.greeting import FEATURE_FLAGS
 from refjs.server.links import leafnode_reload
@@ -15,9 +18,6 @@ from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.operators import why_not_reloadable
 from refjs.server.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.server.settings.unsupported import format_warning
-from refjs.types.sizes import format_size
-from refjs.types.time_text import format_duration
-from refjs.types.units import Nanos
 
 T = TypeVar("T")
 

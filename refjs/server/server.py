@@ -16,15 +16,21 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict, final
 
 import refjs
-from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.config import SecurityConfig
-from refjs.account.external_services import ClaimStore, ExternalServices, Identity, MemoryClaims
-from refjs.broker.broker import Broker
+from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.account.config import SecurityConfig
+from refjs.core.account.external_services import ClaimStore, ExternalServices, Identity, MemoryClaims
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced, LimitsChanged, SecurityChanged
+from refjs.core.engine.leaf_options import LeafOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
+from refjs.core.storage.disk import DiskError
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import Level
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import ConnId, Nanos, ServerId
 from refjs.core_build import CORE
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced, LimitsChanged, SecurityChanged
-from refjs.engine.leaf_options import LeafOptions
-from refjs.engine.options import BrokerOptions
 from refjs.server import operators
 from refjs.server.conf.values import ConfigError
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
@@ -44,15 +50,9 @@ from refjs.server.machine.zones import KnownZones
 from refjs.server.options import VERSION, ClusterConfig, LeafConfig, ServerOptions
 from refjs.server.server_id import RandomIdentity
 from refjs.server.websocket_listener import websocket_auth_config
-from refjs.storage.cipher import Keyring, NoKeys, WrongKey
-from refjs.storage.disk import DiskError
-from refjs.storage.memory import MemoryDisk
-from refjs.types.log_line import Level
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.units import ConnId, Nanos, ServerId
 
 if TYPE_CHECKING:
-    from refjs.cluster.node import Node
+    from refjs.core.cluster.node import Node
     from refjs.server.links.routes import Endpoints, Routes
     from refjs.server.machine.files import FileDisk
     from refjs.server.monitor_http import Mount
@@ -447,7 +447,7 @@ class Server:
         """Create the ``Routes`` object for the cluster, without accepting or opening any routes yet."""
         import secrets
 
-        from refjs.cluster.hello import Hello
+        from refjs.core.cluster.hello import Hello
         from refjs.server.links.routes import Routes
 
         if self.options.jetstream and not config.routes:
@@ -537,7 +537,7 @@ class Server:
             return self._harness.machine(options, seams), None
         try:
             if self._routes is None and self._disk is not None and self._disk.list("_meta_/"):
-                from refjs.cluster.detached import DetachedMember
+                from refjs.core.cluster.detached import DetachedMember
 
                 alone = DetachedMember(
                     options, disk=self._disk, keys=self._build_store_keyring(), now=now, seed=seed, **seams
@@ -549,8 +549,8 @@ class Server:
                     options, now=now, seed=seed, disk=self._disk, keys=self._build_store_keyring(), **seams
                 )
                 return self.broker, None
-            from refjs.cluster.node import Node
-            from refjs.cluster.options import ClusterOptions
+            from refjs.core.cluster.node import Node
+            from refjs.core.cluster.options import ClusterOptions
 
             me = ServerId(self.name)
             member = Node(
@@ -610,7 +610,7 @@ class Server:
 
 def _set_placement_tags_and_rules(member: Node, options: ServerOptions) -> None:
     """Set this server's placement tags, and the rules for placing streams when this server is the meta leader."""
-    from refjs.cluster.placement import Spread
+    from refjs.core.cluster.placement import Spread
 
     member.cluster.tags = list(options.tags)
     member.cluster.spread = Spread(options.js.unique_tag.lower(), options.js.max_ha_assets)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from typing import NoReturn, final
 
-from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public_key
+from refjs.core.account.claims.nkey import KEY_SIZE, Role, encode_public_key
 
 
 @final

@@ -6,9 +6,10 @@ import asyncio
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.account.config import SecurityConfig, UserConfig
-from refjs.account.connection_kind import ConnectionKind, Cookies
-from refjs.engine.announcement import Endpoint
+from refjs.core.account.config import SecurityConfig, UserConfig
+from refjs.core.account.connection_kind import ConnectionKind, Cookies
+from refjs.core.engine.announcement import Endpoint
+from refjs.core.types.log_line import Level
 from refjs.server.client_connection import ClientConnection
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers import tls_layer, websocket_layer
@@ -29,7 +30,6 @@ from refjs.server.listen import (
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ServerOptions, WebSocketConfig
-from refjs.types.log_line import Level
 
 _UNSAFE: Final = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"
 

@@ -13,11 +13,29 @@ from importlib.machinery import ModuleSpec, SourceFileLoader
 from types import CodeType, ModuleType
 from typing import Final, final
 
-MOVED: Final[dict[str, str]] = {}
+MOVED: Final = {
+    "refjs.account": "refjs.core.account",
+    "refjs.api_json": "refjs.core.api_json",
+    "refjs.cluster": "refjs.core.cluster",
+    "refjs.consumer": "refjs.core.consumer",
+    "refjs.engine": "refjs.core.engine",
+    "refjs.errors": "refjs.core.errors",
+    "refjs.jetstream": "refjs.core.jetstream",
+    "refjs.lazy_dataclass": "refjs.core.lazy_dataclass",
+    "refjs.replica": "refjs.core.replica",
+    "refjs.storage": "refjs.core.storage",
+    "refjs.stream": "refjs.core.stream",
+    "refjs.subject": "refjs.core.subject",
+    "refjs.types": "refjs.core.types",
+    "refjs.wire": "refjs.core.wire",
+}
 """Maps the former name of each moved module of refjs to its current name. A package takes its submodules along."""
-SPLIT: Final[dict[str, str]] = {}
+SPLIT: Final = {
+    "refjs.broker": "refjs.core.broker",
+    "refjs.raft": "refjs.core.raft",
+}
 """Maps each package that remains to the package that received its internal submodules."""
-_REMAINING: Final[tuple[str, ...]] = ()
+_REMAINING: Final = ("refjs.broker.effects", "refjs.broker.events")
 """The submodules that the packages in ``SPLIT`` have today."""
 
 

@@ -8,6 +8,7 @@ that the test can advance. ``RefjsServer`` and ``RealServer`` run refjs and nats
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from refjs.core.types.units import SECOND
     from refjs.server.options import ServerOptions
     from refjs.testing import identities
     from refjs.testing.cluster import ClusterProcesses
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     from refjs.testing.inprocess import InProcessServer
     from refjs.testing.peer import RealServer, RefjsServer
     from refjs.testing.virtual import VirtualClient, VirtualServer
-    from refjs.types.units import SECOND
 else:
     from refjs.lazy_names import lazy_names
 
@@ -30,7 +30,7 @@ else:
             "refjs.testing.inprocess": ("InProcessServer",),
             "refjs.testing.peer": ("RealServer", "RefjsServer"),
             "refjs.testing.virtual": ("VirtualClient", "VirtualServer"),
-            "refjs.types.units": ("SECOND",),
+            "refjs.core.types.units": ("SECOND",),
         },
     )
 

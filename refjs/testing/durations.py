@@ -9,8 +9,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TypeAlias
 
-from refjs.types.time_text import parse_duration
-from refjs.types.units import MICROSECOND, MILLISECOND, Nanos
+from refjs.core.types.time_text import parse_duration
+from refjs.core.types.units import MICROSECOND, MILLISECOND, Nanos
 
 Duration: TypeAlias = str | timedelta | float
 """A duration, given as a Go-style string such as ``"30s"``, a ``timedelta`` or a number.

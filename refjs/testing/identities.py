@@ -13,8 +13,8 @@ from typing import Final, final
 
 from nacl.signing import SigningKey
 
-from refjs.account.claims.jwt import encode_base64url, encode_jwt
-from refjs.account.claims.nkey import Role, encode_public_key, encode_seed
+from refjs.core.account.claims.jwt import encode_base64url, encode_jwt
+from refjs.core.account.claims.nkey import Role, encode_public_key, encode_seed
 
 UNLIMITED: Final[dict[str, object]] = {
     "subs": -1,

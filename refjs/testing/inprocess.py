@@ -13,12 +13,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Self, TypeVar, final
 
+from refjs.core.types.units import Nanos
 from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
 from refjs.testing.durations import Duration, nanoseconds
-from refjs.types.units import Nanos
 
 _SECONDS: Final = 60.0
 _ROUNDS: Final = 5

@@ -22,11 +22,11 @@ from pathlib import Path
 from typing import Final, Self, final
 
 import refjs
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from refjs.processes import supervisor
 from refjs.server.commands.drop_in import is_refjs_drop_in_script
 from refjs.testing.durations import Duration, nanoseconds
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
 
 _READY: Final = "Server is ready"
 _CLIENT_PORT: Final = re.compile(r"Listening for client connections on \S*:(\d+)")

@@ -59,7 +59,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
     used = config.stash.setdefault(USED_GUARANTEES, set())
     for name in sorted(used):
-        from refjs.types.guarantee import ON_NATS_SERVER  # noqa: PLC0415 - imported on first use
+        from refjs.core.types.guarantee import ON_NATS_SERVER  # noqa: PLC0415 - imported on first use
 
         advice = f'To test that, add without="{name}" to the marker.'
         terminalreporter.write_line(f"refjs: on nats-server, {ON_NATS_SERVER[name]}. {advice}")
@@ -137,7 +137,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     server = item.stash.get(_SERVER, None)
     if server is not None and report.failed and report.when == "call":
         from refjs.control.fields import ControlError  # noqa: PLC0415 - imported on first use
-        from refjs.types.quoting import escape_unprintable  # noqa: PLC0415
+        from refjs.core.types.quoting import escape_unprintable  # noqa: PLC0415
 
         try:
             replies = [(server.call(name), name) for name in ("problems", "faults")]

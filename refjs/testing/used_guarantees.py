@@ -7,6 +7,6 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 if TYPE_CHECKING:
-    from refjs.types.guarantee import Guarantee
+    from refjs.core.types.guarantee import Guarantee
 
 USED_GUARANTEES: Final = pytest.StashKey[set["Guarantee"]]()

@@ -9,16 +9,16 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, final
 
-from refjs.account.crypto import Crypto
-from refjs.account.external_services import ExternalServices
-from refjs.broker.broker import Broker
 from refjs.conform.driver import EPOCH, Driver
-from refjs.engine.options import BrokerOptions
-from refjs.storage.cipher import Keyring
-from refjs.storage.disk import Disk
-from refjs.storage.memory import MemoryDisk
+from refjs.core.account.crypto import Crypto
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.cipher import Keyring
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import ConnId, Nanos
 from refjs.testing.durations import Duration, nanoseconds
-from refjs.types.units import ConnId, Nanos
 
 __all__ = ["EPOCH", "VirtualClient", "VirtualServer"]
 

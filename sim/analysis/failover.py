@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.analysis.lanes import groups
 from sim.checkers.evidence import collect
 from sim.histories.history import History

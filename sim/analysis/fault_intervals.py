@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.checkers.evidence import Evidence
 from sim.histories.records import Mark, Marked
 

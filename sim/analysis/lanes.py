@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import final
 
-from refjs.cluster.logs import META
-from refjs.types.units import Nanos
+from refjs.core.cluster.logs import META
+from refjs.core.types.units import Nanos
 from sim.checkers.evidence import Evidence
 from sim.histories.records import Mark, Marked
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.histories.history import History
 from sim.histories.records import Action, Completed, Ended, Invoked, Mark, Marked, Requested
 

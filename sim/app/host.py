@@ -23,8 +23,8 @@ from typing import Any, Final, NamedTuple, NoReturn, final
 from unittest.mock import patch
 from weakref import WeakKeyDictionary
 
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.explain.phrases import printable
-from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.app.databases import Databases
 from sim.app.entry_point import SCRIPT, Main, NotSimulatedError, name_module
 from sim.app.isolation import isolate_application

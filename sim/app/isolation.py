@@ -22,7 +22,7 @@ from unittest.mock import patch
 
 import time_machine
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.app.databases import Databases
 from sim.app.loop import Surroundings, VirtualLoop
 from sim.app.scheduler import Scheduler

@@ -10,7 +10,7 @@ from contextvars import Context, copy_context
 from functools import partial
 from typing import Any, Final, NoReturn, Protocol, final
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.app.scheduler import Scheduler
 from sim.app.services import PROCESS, Start
 

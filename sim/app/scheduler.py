@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import ClassVar, Final, final
 
-from refjs.types.units import MICROSECOND, SECOND, Nanos
+from refjs.core.types.units import MICROSECOND, SECOND, Nanos
 from sim.app.services import Process
 from sim.world.world import NEVER, World
 

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from typing import Final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.faults import describe
 from sim.histories.history import History
 from sim.histories.records import AppEvent, AppRan, Mark, Marked

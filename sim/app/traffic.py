@@ -10,13 +10,13 @@ from hashlib import blake2b
 from typing import Final, final
 
 from refjs.control.traffic import classify_inbound
+from refjs.core.types.message import Message
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
+from refjs.core.wire.parser import Parser
 from refjs.explain.ack_mistakes import parse_ack_subject
 from refjs.explain.phrases import printable
-from refjs.types.message import Message
-from refjs.types.units import SECOND, Nanos
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
-from refjs.wire.parser import Parser
 from sim.histories.records import AppEvent
 
 EVENTS_MAX: Final = 200_000

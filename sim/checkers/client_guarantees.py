@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.consumer_limits import pause_intervals
 from sim.checkers.delivery_order import deliveries_by_consumer

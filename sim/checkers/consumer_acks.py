@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Final, NamedTuple
 
-from refjs.types.units import SECOND, Nanos, Seq
+from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.checkers.delivery_order import earliest_send_times
 from sim.checkers.evidence import Evidence, Publish, describe_reported_value
 from sim.checkers.expectations import Interest, Removals

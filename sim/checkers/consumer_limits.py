@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_ack_times, seqs_possibly_at_max_deliver
 from sim.checkers.delivery_order import earliest_send_times
 from sim.checkers.evidence import Evidence, describe_delivery, describe_pull_request, describe_reported_value

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.delivery_order import deliveries_by_consumer, earliest_send_times
 from sim.checkers.evidence import Evidence, describe_info_request, describe_reported_value
 from sim.checkers.expectations import Removals

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence
 from sim.checkers.expectations import Removals

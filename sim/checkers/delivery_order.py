@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from typing import Final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Request, describe_delivery
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings

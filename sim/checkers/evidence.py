@@ -13,7 +13,7 @@ from typing import Final, TypeVar, final
 
 from msgspec.structs import replace
 
-from refjs.types.units import MILLISECOND, MINUTE, SECOND, Nanos, Seq
+from refjs.core.types.units import MILLISECOND, MINUTE, SECOND, Nanos, Seq
 from sim.checkers.uptimes import deposed_then_reelected_spans
 from sim.checkers.verdict import seconds
 from sim.histories.history import History

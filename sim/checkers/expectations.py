@@ -10,8 +10,8 @@ from bisect import bisect_right
 from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
-from refjs.subject.grammar import matches
-from refjs.types.units import Nanos, Seq
+from refjs.core.subject.grammar import matches
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.origins import possibly_copied_values
 from sim.histories.records import Action, ConsumerTerms, Observed, Outcome, Requested, StreamTerms

@@ -16,7 +16,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, TypeAlias, TypeVar, final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.world.world import NEVER
 
 S = TypeVar("S", bound=Hashable)

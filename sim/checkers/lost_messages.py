@@ -12,7 +12,7 @@ from collections import Counter
 from itertools import zip_longest
 from typing import Final
 
-from refjs.types.units import Seq
+from refjs.core.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test, may_be_purged_late
 from sim.checkers.leadership import had_time_to_recover

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.checkers.evidence import (
     CREATIONS,
     DELETIONS,

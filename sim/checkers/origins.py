@@ -6,8 +6,8 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
-from refjs.subject.grammar import matches
-from refjs.types.units import SECOND, Nanos, Seq
+from refjs.core.subject.grammar import matches
+from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import election_deadline
 from sim.histories.records import Action, Mark

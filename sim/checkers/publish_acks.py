@@ -11,7 +11,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Final, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, describe_delivery
 from sim.checkers.stale_reads import count_stale_reads
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings

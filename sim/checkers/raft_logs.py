@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings

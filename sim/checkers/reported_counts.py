@@ -10,7 +10,7 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.types.units import MILLISECOND, Nanos, Seq
+from refjs.core.types.units import MILLISECOND, Nanos, Seq
 from sim.checkers.delivery_order import deliveries_by_consumer
 from sim.checkers.evidence import (
     CREATIONS,

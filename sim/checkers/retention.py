@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest, Removals

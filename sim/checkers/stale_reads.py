@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, final
 
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Read
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import ENDS_LEAD, had_stale_leader

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final, final
 
-from refjs.subject.grammar import matches
-from refjs.types.units import Nanos, Seq
+from refjs.core.subject.grammar import matches
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Request, describe_info_request, describe_reported_value
 from sim.checkers.leadership import election_deadline
 from sim.checkers.uptimes import Uptimes

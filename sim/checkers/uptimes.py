@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, final
 
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.histories.records import Mark, Marked
 from sim.world.world import NEVER
 

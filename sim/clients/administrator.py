@@ -10,8 +10,8 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import SECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.info_responses import Placement, Sequences
 from sim.clients.session import Answer, NoAnswer, Session, no_responders

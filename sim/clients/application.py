@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered

@@ -10,9 +10,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, NamedTuple, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq, Subject
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Seq, Subject
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.puller import ALONE, Puller, Turn
 from sim.clients.session import Answer, NoAnswer, no_responders

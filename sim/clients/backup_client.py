@@ -8,10 +8,10 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
-from refjs.errors import table
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.errors import table
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import Application
 from sim.clients.info_responses import Counters
 from sim.clients.requester import (

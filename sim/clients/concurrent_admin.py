@@ -14,11 +14,11 @@ from typing import Final, TypeAlias, TypeVar, final
 import msgspec
 from msgspec.structs import replace
 
-from refjs.account.config import GLOBAL
-from refjs.types.rng import Rng
-from refjs.types.time_text import format_time
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.account.config import GLOBAL
+from refjs.core.types.rng import Rng
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.requester import Object, Requester, RunOverError, UnexpectedResponseError
 from sim.clients.session import Answer, Session

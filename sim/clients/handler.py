@@ -9,8 +9,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, Literal, NamedTuple, TypeAlias, final
 
-from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.applications import ACK_PREFIX, parse_ack_metadata
 from sim.clients.puller import ALONE, PULL_EXPIRES_NS, Puller, Turn

@@ -7,8 +7,8 @@ from typing import final
 
 import msgspec
 
-from refjs.types.peer_id import peer_id
-from refjs.types.units import Seq
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import Seq
 
 
 @final

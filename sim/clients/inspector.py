@@ -8,9 +8,9 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.time_text import parse_time
-from refjs.types.units import MILLISECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.types.time_text import parse_time
+from refjs.core.types.units import MILLISECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.info_responses import Placement, Sequences, StreamState
 from sim.clients.session import Answer, NoAnswer, no_responders

@@ -9,8 +9,8 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import Seq
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import Seq
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.session import Answer, Session, no_responders
 from sim.histories.records import Completed, Outcome, Reading

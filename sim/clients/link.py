@@ -7,7 +7,7 @@ from typing import Final, final
 
 from refjs.conform.link import Arrival, Link
 from refjs.conform.vector import Operation, Start, Stop
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.clients.application import Application
 from sim.clients.requester import RunOverError
 from sim.world.scheduler import Line

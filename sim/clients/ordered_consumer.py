@@ -9,8 +9,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, final
 
-from refjs.types.units import SECOND, Nanos, Seq
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.applications import ACK_PREFIX, parse_ack_count_and_seqs
 from sim.clients.session import Answer, no_responders

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, final
 
-from refjs.types.units import SECOND, Nanos
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import Application
 from sim.clients.session import Session
 from sim.histories.records import Pulled, PullEnded

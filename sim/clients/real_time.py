@@ -8,8 +8,8 @@ from threading import Event
 from time import monotonic_ns, time_ns
 from typing import Final, final
 
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.testing.sockets import Address, Connection, Poller
-from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.clients.session import Caller
 from sim.world.network import Pipe
 from sim.world.world import NEVER, World

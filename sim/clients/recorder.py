@@ -12,9 +12,9 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from refjs.testing.sockets import Address
-from refjs.types.units import SECOND, Nanos
-from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.info_responses import Placement
 from sim.clients.real_time import DirectDialer, Live

@@ -6,9 +6,9 @@ from functools import partial
 from hashlib import sha256
 from typing import Final, final
 
-from refjs.types.units import SECOND, Nanos, Seq
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import RETRY_NS, Application
 from sim.clients.session import Answer, no_responders
 from sim.histories.records import Observed

@@ -6,8 +6,8 @@ from typing import TypeAlias, TypeVar, final
 
 import msgspec
 
-from refjs.types.units import Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response

@@ -29,8 +29,8 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX, TOLERANCE, raw_refjs_recording, refjs_replies_or_error
 from refjs.conform.traces.setup import jetstream_server_limits, security_config_of
 from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts, is_server_config_step
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.clients.application import Application
 from sim.clients.cluster_scripts import adapt_trace_to_cluster, as_standalone_responses, comparable_step_indexes
 from sim.clients.link import SimulatedLink

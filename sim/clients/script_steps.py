@@ -17,7 +17,7 @@ from refjs.conform.matching import Json
 from refjs.conform.reports.steps import describe_connection_step
 from refjs.conform.traces.compare import Mismatch, Observations, arrival_time_ms, json_body_of
 from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
-from refjs.subject.grammar import matches
+from refjs.core.subject.grammar import matches
 from sim.clients.scripts import Script, is_randomly_generated, scripts_matching_name
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError

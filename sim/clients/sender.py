@@ -13,9 +13,9 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import MILLISECOND, Seq
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import MILLISECOND, Seq
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import Erased, VectorPlayed

@@ -11,9 +11,9 @@ from enum import Enum, unique
 from functools import partial
 from typing import Final, Protocol, TypeAlias, assert_never, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos, Subject
-from refjs.wire import client as wire
-from refjs.wire.client import (
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Subject
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import (
     ClientParser,
     ErrReceived,
     InfoReceived,

@@ -10,9 +10,9 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.errors import table
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.errors import table
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.requester import Object, Requester, UnexpectedResponseError, decode_response_or_raise
 from sim.world.scheduler import Scheduler
 

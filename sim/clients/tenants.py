@@ -7,10 +7,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, Literal, final
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, ErrReceived, InfoReceived, PongReceived
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, ErrReceived, InfoReceived, PongReceived
 from sim.clients.application import RETRY_NS, Application
 from sim.clients.session import Answer, Caller, NoAnswer, Session, no_responders
 from sim.histories.records import AccountChanged, AccountChangeSent, LoginTried

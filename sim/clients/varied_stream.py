@@ -13,9 +13,9 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import MILLISECOND, SECOND, Seq
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import MILLISECOND, SECOND, Seq
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from sim.clients.application import RETRY_NS, Application
 from sim.clients.applications import ACK_PREFIX, parse_ack_count_and_seqs
 from sim.clients.session import Answer, NoAnswer, Session, no_responders

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, TypeAlias, assert_never, final
 
 import msgspec
 
-from refjs.types.time_text import format_time
-from refjs.types.units import MILLISECOND
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import MILLISECOND
 from sim.clients.administrator import Administrator
 from sim.clients.application import Application
 from sim.clients.applications import Publisher, Worker

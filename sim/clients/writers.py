@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, Generic, TypeVar, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
-from refjs.wire import headers
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Seq
+from refjs.core.wire import headers
 from sim.clients.application import Application
 from sim.clients.key_reader import KeyReader
 from sim.clients.session import Answer, NoAnswer, no_responders

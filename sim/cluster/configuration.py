@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.account.config import GLOBAL, NO_LIMIT, SYSTEM, AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.engine.events import SecurityChanged
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
-from refjs.types.units import MILLISECOND
+from refjs.core.account.config import (
+    GLOBAL,
+    NO_LIMIT,
+    SYSTEM,
+    AccountConfig,
+    JetStreamLimits,
+    SecurityConfig,
+    UserConfig,
+)
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.types.units import MILLISECOND
 from sim.cluster.keys import Keys
 from sim.world.settings import AccountSettings, NewKey, ScriptSettings, ServerSettings, Settings
 

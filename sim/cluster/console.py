@@ -8,7 +8,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 from sim.clients.application import Application
 from sim.clients.session import Answer, Caller, NoAnswer, Session, no_responders
 from sim.cluster.configuration import OPERATOR

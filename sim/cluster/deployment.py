@@ -6,10 +6,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol, final
 
-from refjs.broker.broker import Broker
-from refjs.engine.events import ConnectionClosed, ConnectionOpened, Received
-from refjs.types.units import SECOND, ConnId
-from refjs.wire.parser import Parser
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.events import ConnectionClosed, ConnectionOpened, Received
+from refjs.core.types.units import SECOND, ConnId
+from refjs.core.wire.parser import Parser
 from sim.clients.application import Application
 from sim.clients.session import Caller
 from sim.clients.workload import Workload

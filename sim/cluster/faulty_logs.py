@@ -6,12 +6,12 @@ refjs's storage format. The production code of refjs contains none of the simula
 
 from __future__ import annotations
 
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.encoding import decode_entry, encode_entry, encode_snapshot
-from refjs.raft.messages import Entry, EntryKind, Members, Peers, Snapshot
-from refjs.storage.codec import CorruptData
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, parse_record, size_without_trailing_zeros
-from refjs.storage.write_ahead_log import Recovery, Wal
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.encoding import decode_entry, encode_entry, encode_snapshot
+from refjs.core.raft.messages import Entry, EntryKind, Members, Peers, Snapshot
+from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.records import FRAME_SIZE, OVERHEAD, parse_record, size_without_trailing_zeros
+from refjs.core.storage.write_ahead_log import Recovery, Wal
 from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
 

@@ -12,13 +12,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.cluster.logs import META
-from refjs.cluster.node import Node
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import NOBODY, HardState
-from refjs.raft.messages import AppendEntries, AppendRejected, Entry, Members, Message, Snapshot
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.node import Node
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import NOBODY, HardState
+from refjs.core.raft.messages import AppendEntries, AppendRejected, Entry, Members, Message, Snapshot
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
 from sim.world.replica import (

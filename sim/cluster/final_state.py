@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from typing import Final
 
-from refjs.broker.broker import Broker
-from refjs.jetstream.api.account_streams import AccountStreams
-from refjs.replica.metadata_entries import AssignStream
-from refjs.replica.replica import Replica
-from refjs.types.units import SECOND, Nanos, Seq
+from refjs.core.broker.broker import Broker
+from refjs.core.jetstream.api.account_streams import AccountStreams
+from refjs.core.replica.metadata_entries import AssignStream
+from refjs.core.replica.replica import Replica
+from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.histories.history import History
 from sim.histories.records import Listed, Observed, Placed, Position, Sized
 from sim.plans.actions import SCRIPT_PREFIX

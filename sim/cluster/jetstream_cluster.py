@@ -14,10 +14,10 @@ from functools import partial
 from hashlib import sha256
 from typing import Final, assert_never, final
 
-from refjs.account.external_services import ExternalServices
-from refjs.broker.broker import Broker
-from refjs.cluster import codec
-from refjs.cluster.events import (
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.broker.broker import Broker
+from refjs.core.cluster import codec
+from refjs.core.cluster.events import (
     NodeEffect,
     NodeEvent,
     PeerFound,
@@ -27,15 +27,15 @@ from refjs.cluster.events import (
     Retiring,
     SendPeer,
 )
-from refjs.cluster.group import Group
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.cluster.weakening import Weakening
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import (
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.weakening import Weakening
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import (
     Announced,
     CheckPassword,
     CloseConnection,
@@ -45,17 +45,17 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.engine.router import RouteTo
-from refjs.jetstream.api.jetstream import JetStream
-from refjs.raft.config import RaftRules
-from refjs.raft.messages import Members, Snapshot
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.replica.replica import Replica
-from refjs.types.config import StorageKind
-from refjs.types.log_line import LogLine
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+from refjs.core.engine.router import RouteTo
+from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.raft.config import RaftRules
+from refjs.core.raft.messages import Members, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.replica.replica import Replica
+from refjs.core.types.config import StorageKind
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Store
 from sim.clients.tenants import Tenants

@@ -8,14 +8,14 @@ from __future__ import annotations
 from hashlib import blake2b, shake_128
 from typing import Final, final
 
-from refjs.storage.cipher import Cipher, WrongKey
+from refjs.core.storage.cipher import Cipher, WrongKey
 
 _TAG: Final = 16
 
 
 @final
 class Keys:
-    """A ``refjs.storage.cipher.Keyring`` that holds a server's current and former keys, and starts empty."""
+    """A ``refjs.core.storage.cipher.Keyring`` that holds a server's current and former keys, and starts empty."""
 
     def __init__(self) -> None:
         self.current = ""

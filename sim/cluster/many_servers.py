@@ -9,12 +9,12 @@ from itertools import permutations
 from time import process_time
 from typing import Final, assert_never, final
 
-from refjs.cluster.codec import encode
-from refjs.cluster.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, SendPeer
-from refjs.cluster.logs import META
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
-from refjs.engine.events import (
+from refjs.core.cluster.codec import encode
+from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
     ConnectionOpened,
@@ -25,13 +25,13 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.engine.options import BrokerOptions
-from refjs.raft.state import Role
-from refjs.types.log_line import LogLine
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, ConnId, Nanos, ServerId
-from refjs.wire import client as wire
-from refjs.wire.parser import Parser
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.raft.state import Role
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, ConnId, Nanos, ServerId
+from refjs.core.wire import client as wire
+from refjs.core.wire.parser import Parser
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import Network, full_mesh

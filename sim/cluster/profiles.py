@@ -2,7 +2,7 @@
 
 A release profile combines three kinds of setting:
 
-- Variations of the Raft rules (``refjs.raft.config``), which are options of the production Raft code.
+- Variations of the Raft rules (``refjs.core.raft.config``), which are options of the production Raft code.
 - Disk behaviour, such as delayed fsync (``sim.world.disk``).
 - Known bugs in log recovery (``sim.cluster.faulty_logs``) or at runtime (``sim.cluster.faulty_replicas``), which the
   simulator injects without changing production code.
@@ -19,9 +19,9 @@ from enum import StrEnum, unique
 from functools import partial
 from typing import Final, final
 
-from refjs.raft.config import RaftRules
+from refjs.core.raft.config import RaftRules
+from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.testing.durations import Duration, nanoseconds
-from refjs.types.units import MILLISECOND, MINUTE, Nanos
 from sim.world.disk import DiskBehaviour, SimDisk
 from sim.world.releases import Release
 from sim.world.settings import ServerSettings, Settings

@@ -13,13 +13,13 @@ from functools import partial
 from hashlib import sha256
 from typing import Final, assert_never, final
 
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import Message
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import Message
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.replica_audit import copy_to_memory_disk
 from sim.cluster.faulty_logs import inject_recovery_bugs
 from sim.cluster.faulty_replicas import BuggyReplica

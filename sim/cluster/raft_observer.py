@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol, final
 from zlib import crc32
 
-from refjs.raft.durable_state import HardState
-from refjs.raft.messages import (
+from refjs.core.raft.durable_state import HardState
+from refjs.core.raft.messages import (
     AppendAccepted,
     AppendRejected,
     Entry,
@@ -25,8 +25,8 @@ from refjs.raft.messages import (
     TimeoutNow,
     VoteReply,
 )
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
 from sim.histories.history import History
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 from sim.world.cues import Cue, Cues

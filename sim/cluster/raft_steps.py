@@ -13,14 +13,14 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import Final, TypeAlias, final
 
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import Message, Peers
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, Nanos, ServerId
 from refjs.models.raft_server import describe_message
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import Message, Peers
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, Nanos, ServerId
 from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark

@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Sequence
 from itertools import takewhile
 
-from refjs.cluster.events import NodeEvent, PeerReceived, PeersReceived, SyncsDone
-from refjs.cluster.messages import PeerMessage
-from refjs.engine.events import DeadlineReached, DiskSynced, Received
+from refjs.core.cluster.events import NodeEvent, PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.messages import PeerMessage
+from refjs.core.engine.events import DeadlineReached, DiskSynced, Received
 
 
 def pop_merged_event(waiting: deque[NodeEvent]) -> NodeEvent:

@@ -18,28 +18,28 @@ from refjs.core_build import COMPILED
 from sim.plans.plan import BadPlanError
 
 SMALL: Final[Mapping[str, Mapping[str, int]]] = {
-    "refjs.stream.message_index": {"ROWS": 8, "_LOADED_MAX": 2},
-    "refjs.stream.store": {"CACHED_MAX": 5, "CACHED_BYTES_MAX": 8_000},
-    "refjs.stream.paging": {"_KEPT": 2, "_SPILLED_PER_STEP": 2},
-    "refjs.stream.compaction": {"_PAGE_COST": 1},
-    "refjs.stream.gaps": {"LONG_GAP": 8, "_PRUNE_MIN": 2},
-    "refjs.stream.incremental": {"_COUNTED_PAGES": 1},
-    "refjs.stream.incremental_state": {"_FREED_AT_ONCE": 4},
-    "refjs.stream.encoded_ids": {"_BLOCK": 3},
-    "refjs.storage.segments": {"_COMPRESSED_MIN": 1},
-    "refjs.storage.compressed_disk": {"_BLOCK": 256, "_STEP": 600, "_CACHED_MAX": 1},
-    "refjs.storage.log_segments": {"_CACHED_MAX": 1},
-    "refjs.replica.locations": {"_ROW_MAX": 400},
-    "refjs.storage.read_cache": {"_WINDOWS_MAX": 2, "_NEAR": 128, "_AHEAD": 512},
-    "refjs.raft.durable_state": {"_HARD_STATES_MAX": 128},
-    "refjs.replica.stream_log": {
+    "refjs.core.stream.message_index": {"ROWS": 8, "_LOADED_MAX": 2},
+    "refjs.core.stream.store": {"CACHED_MAX": 5, "CACHED_BYTES_MAX": 8_000},
+    "refjs.core.stream.paging": {"_KEPT": 2, "_SPILLED_PER_STEP": 2},
+    "refjs.core.stream.compaction": {"_PAGE_COST": 1},
+    "refjs.core.stream.gaps": {"LONG_GAP": 8, "_PRUNE_MIN": 2},
+    "refjs.core.stream.incremental": {"_COUNTED_PAGES": 1},
+    "refjs.core.stream.incremental_state": {"_FREED_AT_ONCE": 4},
+    "refjs.core.stream.encoded_ids": {"_BLOCK": 3},
+    "refjs.core.storage.segments": {"_COMPRESSED_MIN": 1},
+    "refjs.core.storage.compressed_disk": {"_BLOCK": 256, "_STEP": 600, "_CACHED_MAX": 1},
+    "refjs.core.storage.log_segments": {"_CACHED_MAX": 1},
+    "refjs.core.replica.locations": {"_ROW_MAX": 400},
+    "refjs.core.storage.read_cache": {"_WINDOWS_MAX": 2, "_NEAR": 128, "_AHEAD": 512},
+    "refjs.core.raft.durable_state": {"_HARD_STATES_MAX": 128},
+    "refjs.core.replica.stream_log": {
         "SEGMENT_MIN": 1_024,
         "_CHECKPOINTS": 1,
         "_PAGES": 1,
         "_MOVED_MIN": 2,
         "_MOVED_MAX": 3,
     },
-    "refjs.cluster.group_bodies": {
+    "refjs.core.cluster.group_bodies": {
         "_APART_MIN": 600,
         "_GATHERED_MAX": 256,
         "_PAGES": 1,
@@ -47,22 +47,28 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
         "_PARTS_MAX": 2,
         "WASTE_MAX": 2_048,
     },
-    "refjs.engine.engine": {"_FREED_PER_TURN": 3},
-    "refjs.jetstream.streams.incremental": {"PART": 3, "_DENSE_PART": 2, "FEW": 5},
-    "refjs.stream.search": {"_MANY": 4, "_NEAR": 1},
-    "refjs.stream.counter": {"_DIGITS_AT_ONCE": 4},
-    "refjs.storage.log": {"_LONG": 300},
-    "refjs.consumer.request_queue": {"_LEFT_MAX": 2},
-    "refjs.jetstream.consumers.pull_plan": {"_BATCH_MAX": 3},
-    "refjs.jetstream.consumers.push_delivery": {"_BATCH_MAX": 2, "_TURN_MAX": 4},
-    "refjs.jetstream.streams.direct_get": {"_TURN_BYTES": 100},
-    "refjs.jetstream.api.backup_sender": {"_PER_TURN": 1_024, "_PART": 256},
-    "refjs.jetstream.backups.backup_content": {"_PIECE": 256, "_PART": 512},
-    "refjs.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 4},
-    "refjs.jetstream.api.subject_counts": {"_RUN": 2, "_SAMPLED": 2},
+    "refjs.core.engine.engine": {"_FREED_PER_TURN": 3},
+    "refjs.core.jetstream.streams.incremental": {"PART": 3, "_DENSE_PART": 2, "FEW": 5},
+    "refjs.core.stream.search": {"_MANY": 4, "_NEAR": 1},
+    "refjs.core.stream.counter": {"_DIGITS_AT_ONCE": 4},
+    "refjs.core.storage.log": {"_LONG": 300},
+    "refjs.core.consumer.request_queue": {"_LEFT_MAX": 2},
+    "refjs.core.jetstream.consumers.pull_plan": {"_BATCH_MAX": 3},
+    "refjs.core.jetstream.consumers.push_delivery": {"_BATCH_MAX": 2, "_TURN_MAX": 4},
+    "refjs.core.jetstream.streams.direct_get": {"_TURN_BYTES": 100},
+    "refjs.core.jetstream.api.backup_sender": {"_PER_TURN": 1_024, "_PART": 256},
+    "refjs.core.jetstream.backups.backup_content": {"_PIECE": 256, "_PART": 512},
+    "refjs.core.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 4},
+    "refjs.core.jetstream.api.subject_counts": {"_RUN": 2, "_SAMPLED": 2},
 }
 """The replacement value of each constant, keyed by module and constant name."""
-_PACKAGES: Final = ("refjs.stream", "refjs.consumer", "refjs.replica", "refjs.jetstream", "refjs.cluster")
+_PACKAGES: Final = (
+    "refjs.core.stream",
+    "refjs.core.consumer",
+    "refjs.core.replica",
+    "refjs.core.jetstream",
+    "refjs.core.cluster",
+)
 
 
 @contextmanager

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, assert_never, final
 
-from refjs.broker.broker import Broker
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import (
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import (
     Announced,
     CheckPassword,
     CloseConnection,
@@ -24,12 +24,12 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.storage.body_store import LostBodyError
-from refjs.types.config import StorageKind
-from refjs.types.log_line import LogLine
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.types.config import StorageKind
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
 from sim.cluster import final_state

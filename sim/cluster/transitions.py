@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
-from refjs.raft.encoding import decode_members
-from refjs.raft.messages import AppendAccepted, EntryKind, Message, Peers, RequestVote, VoteReply
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
+from refjs.core.raft.encoding import decode_members
+from refjs.core.raft.messages import AppendAccepted, EntryKind, Message, Peers, RequestVote, VoteReply
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
 
 NOBODY: Final = 255
 """The server number that means "no server"."""

@@ -14,9 +14,9 @@ from typing import Final, final
 import msgspec
 from rich.text import Text
 
+from refjs.core.types.units import SECOND
 from refjs.processes.pool import defer_signals, sigterm_as_interrupt
 from refjs.terminal import Progress, escape_control_chars, make_console
-from refjs.types.units import SECOND
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds

@@ -13,9 +13,9 @@ from typing import Final, final
 import msgspec
 from rich.text import Text
 
+from refjs.core.types.rng import Rng
 from refjs.processes.pool import sigterm_as_interrupt
 from refjs.terminal import Progress, escape_control_chars, make_console
-from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED

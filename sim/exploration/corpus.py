@@ -13,7 +13,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.former_names import current_scenario_name
 from sim.plans.plan import Plan

@@ -14,11 +14,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from refjs.cluster.logs import META
-from refjs.raft.messages import Entry, EntryKind
-from refjs.replica.entries import ForConsumer, GroupCodec, Publishes
-from refjs.replica.metadata_entries import MetadataCodec
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.cluster.logs import META
+from refjs.core.raft.messages import Entry, EntryKind
+from refjs.core.replica.entries import ForConsumer, GroupCodec, Publishes
+from refjs.core.replica.metadata_entries import MetadataCodec
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.histories.history import History
 from sim.histories.records import (

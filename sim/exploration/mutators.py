@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.faults import Fault
 from sim.former_names import current_scenario_name
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play

@@ -16,8 +16,8 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
+from refjs.core.types.rng import Rng
 from refjs.core_build import COMPILED
-from refjs.types.rng import Rng
 from sim.campaigns.pool import Pool
 from sim.checkers.verdict import Kind
 from sim.conformance_pass import conformance_plans

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.clients.scripts import recorded_scripts
 from sim.conformance_pass import plans_for_vectors
 from sim.exploration.corpus import Entry

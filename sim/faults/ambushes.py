@@ -6,7 +6,7 @@ from enum import StrEnum, unique
 from functools import partial
 from typing import Final, assert_never, final
 
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from sim.faults.networks import Partition
 from sim.faults.processes import Kill, Pause, PowerFailure
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal

@@ -7,7 +7,7 @@ from typing import Annotated, TypeAlias, final
 
 import msgspec
 
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import SignedMillis
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, final
 
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host
 from sim.histories.records import Mark
 from sim.limits import Count, Millis, Repeats

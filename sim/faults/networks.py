@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import final
 
-from refjs.types.units import MICROSECOND, MILLISECOND
+from refjs.core.types.units import MICROSECOND, MILLISECOND
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, final
 
-from refjs.account.config import GLOBAL
+from refjs.core.account.config import GLOBAL
 from sim.faults.targets import (
     LEADER,
     FaultBase,

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import final
 
-from refjs.types.units import MICROSECOND, Nanos
+from refjs.core.types.units import MICROSECOND, Nanos
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis, Number, PositiveMillis

@@ -13,9 +13,9 @@ from typing import Annotated, Final, Protocol, TypeAlias, final, runtime_checkab
 
 import msgspec
 
-from refjs.raft.messages import Members
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.raft.messages import Members
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.histories.history import History
 from sim.histories.records import Mark, Outcome
 from sim.limits import Millis

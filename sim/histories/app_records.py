@@ -6,8 +6,8 @@ from typing import final
 
 import msgspec
 
-from refjs.types.guarantee import Guarantee
-from refjs.types.units import Nanos
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.units import Nanos
 
 
 @final

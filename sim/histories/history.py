@@ -15,8 +15,8 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
-from refjs.types.saved_text import as_utf8
-from refjs.types.units import Nanos, Seq
+from refjs.core.types.saved_text import as_utf8
+from refjs.core.types.units import Nanos, Seq
 from sim.bad_input import BadInputError
 from sim.histories.reader import BadRecordError, decode_record
 from sim.histories.records import (

@@ -11,7 +11,7 @@ from typing import Final, Literal, TypeAlias, final
 
 import msgspec
 
-from refjs.types.units import MINUTE, SECOND, Nanos, Seq
+from refjs.core.types.units import MINUTE, SECOND, Nanos, Seq
 from sim.histories.app_records import AppEvent as AppEvent  # noqa: PLC0414 - a public name of this module
 from sim.histories.app_records import AppRan as AppRan  # noqa: PLC0414
 from sim.histories.file_change import FileChange

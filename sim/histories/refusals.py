@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.errors import table
-from refjs.types.units import Subject
+from refjs.core.errors import table
+from refjs.core.types.units import Subject
 from sim.histories.response import read_response
 
 _OF_READS: Final = (b"_info_response", b"_names_response", b"_list_response", b"_get_response")

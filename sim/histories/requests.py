@@ -7,7 +7,7 @@ from typing import Annotated, Final, final
 
 import msgspec
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 from sim.histories.records import Action, ConsumerTerms, Requested, StreamTerms
 from sim.world.world import EPOCH_NS
 

@@ -6,7 +6,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import Seq
+from refjs.core.types.units import Seq
 
 
 @final

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple, final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
 from sim.histories.records import CrossingsChecked

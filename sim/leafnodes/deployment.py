@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
 
-from refjs.broker.leafnodes.loop_detection import ERROR_TEXT
-from refjs.cluster.events import NodeEvent
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived, PingReceived
+from refjs.core.broker.leafnodes.loop_detection import ERROR_TEXT
+from refjs.core.cluster.events import NodeEvent
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from sim.checkers.verdict import Finding, format_violation
 from sim.histories.history import History
 from sim.histories.records import CrossingsChecked, Quieted

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, final
 
-from refjs.cluster import codec
-from refjs.cluster.events import NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
-from refjs.engine.events import (
+from refjs.core.cluster import codec
+from refjs.core.cluster.events import NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.engine.events import (
     CloseConnection,
     ConnectionClosed,
     ConnectionOpened,
@@ -21,13 +21,13 @@ from refjs.engine.events import (
     Received,
     Send,
 )
-from refjs.engine.leaf_options import LeafOptions, LeafRemoteOptions
-from refjs.engine.options import BrokerOptions
-from refjs.types.log_line import LogLine
-from refjs.types.units import SECOND, ConnId, Nanos, ServerId
-from refjs.wire.leaf import InfoGiven, LeafParser
-from refjs.wire.leaf_info import parse_info
-from refjs.wire.parser import Parser
+from refjs.core.engine.leaf_options import LeafOptions, LeafRemoteOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
+from refjs.core.wire.leaf import InfoGiven, LeafParser
+from refjs.core.wire.leaf_info import parse_info
+from refjs.core.wire.parser import Parser
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import Network, Pipe

@@ -12,10 +12,10 @@
 - name: a candidate requests votes before fsync
   alias: a candidate tells its own vote at once
   story: A power failure erases the candidate's own vote, and it votes for another server.
-  module: refjs.raft.state
+  module: refjs.core.raft.state
   function: State.send
   insert: |
-    from refjs.raft.messages import RequestVote
+    from refjs.core.raft.messages import RequestVote
     if isinstance(message, RequestVote):
         return self.outbox.send(message, 0)
   killed_by: [R13]
@@ -23,7 +23,7 @@
 
 - name: a fence ends before the log is durable
   story: A server that lost its disk votes again as soon as it has received the missing entries.
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: regain_vote
   sound: (state.memory_log.term_at(stored), stored)
   faulty: state.memory_log.end
@@ -58,7 +58,7 @@
 
 - name: vote forgotten on stepping down
   story: 'A rejected candidate can vote again in the same term (based on nats-server #7698).'
-  module: refjs.raft.election
+  module: refjs.core.raft.election
   function: on_vote_reply
   insert: |
     if not reply.granted and reply.term == state.term and state.role is Role.CANDIDATE:
@@ -70,10 +70,10 @@
 
 - name: term moves back on an old append
   story: 'A server follows the leader of an older term (based on nats-server #5684).'
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: _accept_leader
   insert: |
-    from refjs.raft.durable_state import NOBODY
+    from refjs.core.raft.durable_state import NOBODY
     if message.term < state.term:
         state.hard_state = HardState(message.term, NOBODY, state.hard_state.fence)
   killed_by: [core]
@@ -81,7 +81,7 @@
 
 - name: votes of other terms count
   story: The term of a granted vote is not checked.
-  module: refjs.raft.election
+  module: refjs.core.raft.election
   function: on_vote_reply
   insert: |
     from dataclasses import replace
@@ -96,7 +96,7 @@
 
 - name: pre-votes elect
   story: A pre-vote is counted as a vote.
-  module: refjs.raft.election
+  module: refjs.core.raft.election
   function: on_vote_reply
   insert: |
     from dataclasses import replace
@@ -109,7 +109,7 @@
 
 - name: logs compared by length only
   story: A voter ignores the term of the candidate's last entry.
-  module: refjs.raft.election
+  module: refjs.core.raft.election
   function: _at_least_as_good
   insert: return request.last_index >= state.memory_log.last_index
   killed_by: [core]
@@ -132,7 +132,7 @@
 
 - name: half is a quorum
   story: The majority is one server too small.
-  module: refjs.raft.quorum
+  module: refjs.core.raft.quorum
   function: Membership.majority
   sound: len(self.peers) // 2 + 1
   faulty: max(1, len(self.peers) // 2)
@@ -141,7 +141,7 @@
 
 - name: appends to any log
   story: A follower does not compare the term of the preceding entry.
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: on_append
   sound: memory_log.term_at(message.prev_index) != message.prev_term
   faulty: memory_log.term_at(message.prev_index) < 0
@@ -165,7 +165,7 @@
 
 - name: followers commit all they have
   story: The commit index is not limited to the entries that match the leader's.
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: _advance_commit
   insert: index = state.memory_log.last_index if index else 0
   killed_by: [core]
@@ -177,7 +177,7 @@
 - name: each append truncates the log
   alias: each append cuts the log
   story: A delayed message removes newer entries.
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: _take_entries
   append: |
     following = message.prev_index + len(message.entries) + 1
@@ -188,7 +188,7 @@
 
 - name: sent counts as stored
   story: The leader counts an entry as replicated before the follower replies.
-  module: refjs.raft.progress
+  module: refjs.core.raft.progress
   function: Progress.sent
   append: self.match = max(self.match, last_index)
   killed_by: [R8]
@@ -197,10 +197,10 @@
 - name: append accepted before fsync
   alias: accepted before the disk has it
   story: Only the reply to an append skips the wait for fsync.
-  module: refjs.raft.outbox
+  module: refjs.core.raft.outbox
   function: Outbox.send
   insert: |
-    from refjs.raft.messages import AppendAccepted
+    from refjs.core.raft.messages import AppendAccepted
     if isinstance(message, AppendAccepted):
         after = 0
   killed_by: [R8, R13]
@@ -208,7 +208,7 @@
 
 - name: learners count
   story: Non-voting members count towards the commit quorum.
-  module: refjs.raft.leader
+  module: refjs.core.raft.leader
   function: advance_commit
   sound: in state.progress.items() if peer in state.members.peers]
   faulty: in state.progress.items()]
@@ -228,7 +228,7 @@
 
 - name: a leader withdraws entries
   story: Each heartbeat removes the leader's uncommitted entries.
-  module: refjs.raft.leader
+  module: refjs.core.raft.leader
   function: send_heartbeats
   insert: |
     if state.memory_log.last_index > state.commit >= state.lead_began:
@@ -238,10 +238,10 @@
 
 - name: a candidate tries once
   story: A candidate never campaigns again if its requests are lost.
-  module: refjs.raft.election
+  module: refjs.core.raft.election
   function: campaign
   append: |
-    from refjs.types.units import HOUR
+    from refjs.core.types.units import HOUR
     if state.role is not Role.LEADER:
         state.election_at = state.now + HOUR
   killed_by: [L1, L2, L3]
@@ -251,7 +251,7 @@
 - name: an empty follower does not reply
   alias: an empty log says nothing
   story: A server that lost its disk does not report which entries it lacks.
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: on_append
   insert: |
     if message.prev_index and not state.memory_log.last_index:
@@ -261,7 +261,7 @@
 
 - name: applied moves back after a snapshot
   story: 'The applied index is one too low (based on nats-server #8321).'
-  module: refjs.raft.state
+  module: refjs.core.raft.state
   function: State.restore
   append: self.commit = self.applied = snapshot.index - 1
   killed_by: [core]
@@ -269,7 +269,7 @@
 
 - name: an old snapshot replaces a newer log
   story: 'A delayed snapshot undoes later entries (based on nats-server #5700).'
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: on_snapshot
   insert: |
     if message.term == state.term and state.role is not Role.LEADER and message.snapshot.index < state.commit:
@@ -286,7 +286,7 @@
 
 - name: a snapshot lacks its last entry
   story: The state is captured one entry too early.
-  module: refjs.raft.node
+  module: refjs.core.raft.node
   function: Raft.compact
   insert: 'data = data.partition(b"\n")[2]  # test snapshots have one line per value, newest first'
   killed_by: [P3, R10, R11]
@@ -294,7 +294,7 @@
 
 - name: damage is overlooked
   story: A hole in the log is treated as the end of the log.
-  module: refjs.raft.durable_state
+  module: refjs.core.raft.durable_state
   function: DiskStore.recover
   sound: return found
   insert: found.damage, found.hard_state_lost = "", False
@@ -304,7 +304,7 @@
 - name: a damaged log is reset
   alias: a damaged log begins anew
   story: 'The server discards its log and continues to vote (based on nats-server #7556).'
-  module: refjs.raft.durable_state
+  module: refjs.core.raft.durable_state
   function: DiskStore.recover
   sound: return found
   faulty: return Recovered(hard_state=found.hard_state) if found.damage else found
@@ -313,7 +313,7 @@
 
 - name: ballot forgotten by a restart
   story: The term and the vote are not read from disk.
-  module: refjs.raft.durable_state
+  module: refjs.core.raft.durable_state
   function: DiskStore.recover
   sound: return found
   insert: found.hard_state = HardState()
@@ -324,7 +324,7 @@
 
 - name: no heartbeats
   story: Followers campaign against a healthy leader.
-  module: refjs.raft.leader
+  module: refjs.core.raft.leader
   function: send_heartbeats
   insert: |
     state.heartbeat_at = state.now + state.config.heartbeat
@@ -337,7 +337,7 @@
 
 - name: rejections ignored
   story: 'A lagging follower never catches up (based on nats-server #6072).'
-  module: refjs.raft.progress
+  module: refjs.core.raft.progress
   function: Progress.rejected
   insert: return False
   killed_by: [P3, L3]
@@ -346,7 +346,7 @@
 - name: the rejection hint is too high
   alias: hint beyond what agrees
   story: The leader and the follower never find the index at which their logs diverge.
-  module: refjs.raft.memory_log
+  module: refjs.core.raft.memory_log
   function: MemoryLog.agree_at
   sound: return at
   faulty: return min(self.last_index, at + 1)
@@ -355,7 +355,7 @@
 
 - name: an expected sequence is not compared
   story: A late writer overwrites a value that it has not read.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream.check_sequences
   insert: return None
   killed_by: [P7]
@@ -363,7 +363,7 @@
 
 - name: a batch lacks its second message
   story: An atomic batch is stored only in part.
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica._publish_batch
   insert: entry = PublishBatch([entry.messages[0], *entry.messages[2:]])
   killed_by: [P2, P3, P7, P10]
@@ -371,7 +371,7 @@
 
 - name: a message overtakes another
   story: Every twentieth message is held until the next one is proposed.
-  module: refjs.jetstream.streams.stream_host
+  module: refjs.core.jetstream.streams.stream_host
   function: StreamHost._propose_messages
   insert: |
     held = vars(self).pop("held", None)
@@ -387,7 +387,7 @@
 
 - name: a message is stored again
   story: 'Every twentieth message is applied twice (based on nats-server #8370).'
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica.apply
   insert: |
     if isinstance(entry, Publish | Publishes) and self.stream.store.last_seq % 20 == 19:
@@ -401,7 +401,7 @@
 - name: a purge resets the sequence
   alias: a purge begins sequences anew
   story: The next message gets sequence 1.
-  module: refjs.stream.store
+  module: refjs.core.stream.store
   function: MessageStore.clear
   sound: max(self.last_seq, next_seq - 1)
   faulty: '0'
@@ -411,7 +411,7 @@
 - name: a mirror resumes one message too late
   alias: a copy asks one message too late
   story: Each new consumer on the origin stream skips one message.
-  module: refjs.jetstream.streams.sources
+  module: refjs.core.jetstream.streams.sources
   function: SourceReader._copy_request
   sound: return request
   insert: request.start_seq += request.start_seq > 0
@@ -421,7 +421,7 @@
 - name: an ordered consumer resumes one message too late
   alias: a view goes on one message too late
   story: A start sequence is off by one.
-  module: refjs.replica.start_position
+  module: refjs.core.replica.start_position
   function: find_start
   insert: |
     if config.deliver_policy is DeliverPolicy.BY_START_SEQUENCE:
@@ -433,7 +433,7 @@
 
 - name: a purge moves consumers too far
   story: Consumers end up beyond the stream's last sequence.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer.purged
   insert: first_seq += 1
   killed_by: [R12]
@@ -448,11 +448,11 @@
 - name: stream creation ignores a conflict
   alias: any stream of a name will do
   story: A create request succeeds although the existing stream has a different configuration.
-  module: refjs.jetstream.api.stream_api
+  module: refjs.core.jetstream.api.stream_api
   function: StreamApi._read_create
   sound: return self._streams.quota.check_window(
   insert: |
-    from refjs.types.plain import decode_stream_config as decode_stored
+    from refjs.core.types.plain import decode_stream_config as decode_stored
     if known := self._streams.assignments.get(config.name):
         return decode_stored(known.config)
   killed_by: [M2]
@@ -464,7 +464,7 @@
 - name: one replica too few
   alias: one replica less than asked
   story: Placement omits the last server.
-  module: refjs.cluster.placement
+  module: refjs.core.cluster.placement
   function: choose
   sound: return [str(each.server) for each in chosen]
   insert: chosen = chosen[:-1] or chosen
@@ -474,7 +474,7 @@
 - name: a duplicate gets the wrong sequence
   alias: a duplicate is told another sequence
   story: The acknowledgement names the sequence after the original's.
-  module: refjs.stream.duplicate_window
+  module: refjs.core.stream.duplicate_window
   function: DuplicateWindow.find
   sound: return seq if
   faulty: return seq and seq + 1 if
@@ -483,7 +483,7 @@
 
 - name: duplicates are stored
   story: The duplicate window is not checked.
-  module: refjs.stream.duplicate_window
+  module: refjs.core.stream.duplicate_window
   function: DuplicateWindow.find
   insert: return 0
   killed_by: [P6]
@@ -492,7 +492,7 @@
 - name: snapshots omit message IDs
   alias: message IDs are no part of a snapshot
   story: A restarted server stores duplicates.
-  module: refjs.stream.duplicate_window
+  module: refjs.core.stream.duplicate_window
   function: DuplicateWindow.read
   sound: window.remember(msg_id, seq, timestamp)
   faulty: pass
@@ -502,7 +502,7 @@
 - name: acks are confirmed before they are committed
   alias: acks are confirmed before they are agreed
   story: A new leader does not know about a confirmed ack.
-  module: refjs.jetstream.consumers.acks
+  module: refjs.core.jetstream.consumers.acks
   function: confirmation
   insert: |
     if reply:
@@ -521,7 +521,7 @@
 
 - name: an ack after a redelivery is lost
   story: The message is redelivered indefinitely.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._ack_one
   insert: |
     if self.deliveries.get(seq, 1) > 1:
@@ -537,7 +537,7 @@
 
 - name: the ack floor follows deliveries
   story: The ack floor covers unacknowledged messages.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._remove_pending
   sound: return True
   insert: self.ack_floor.stream_seq = self.delivered.stream_seq
@@ -547,7 +547,7 @@
 - name: unacknowledged messages are dropped
   alias: what is not acknowledged is forgotten
   story: Nothing is redelivered after `ack_wait`.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._pass_time
   insert: |
     self.timestamp = max(self.timestamp, entry.timestamp)
@@ -566,7 +566,7 @@
 
 - name: every delivery is the first
   story: The delivery count is always 1.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._deliver
   append: |
     for delivery in applied.deliveries:
@@ -585,7 +585,7 @@
 - name: a consumer skips a message
   alias: a consumer passes a message over
   story: One message is skipped after every twentieth.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._move_past
   append: |
     if seq % 20 == 0 and self.num_pending:
@@ -596,7 +596,7 @@
 
 - name: a snapshot leaves out the consumers
   story: A server that catches up from a snapshot has no consumers.
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica._write_rest
   insert: |
     writer.u64(0)
@@ -607,7 +607,7 @@
 - name: a work queue removes on delivery
   alias: a work queue forgets on delivery
   story: A job is lost if its worker crashes.
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica._for_consumer
   sound: return applied
   insert: |
@@ -619,7 +619,7 @@
 
 - name: one ack is enough for all
   story: Interest retention ignores the other consumers.
-  module: refjs.replica.retention
+  module: refjs.core.replica.retention
   function: remove_acked
   insert: 'interested = lambda subject: []'
   killed_by: [C4, W2]
@@ -628,7 +628,7 @@
 - name: acknowledged messages are never removed
   alias: nothing is let go
   story: Interest and work-queue retention remove nothing.
-  module: refjs.replica.retention
+  module: refjs.core.replica.retention
   function: remove_acked
   insert: return
   killed_by: [W3]
@@ -636,7 +636,7 @@
 
 - name: a pause is ignored
   story: A paused consumer continues to deliver.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer.is_paused
   insert: return False
   killed_by: [C9]
@@ -644,7 +644,7 @@
 
 - name: limits are not enforced
   story: A stream grows beyond `max_msgs`.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._enforce_stream_limits
   insert: return
   killed_by: [core]
@@ -652,7 +652,7 @@
 
 - name: a message is given up too early
   story: Redelivery stops one attempt before `max_deliver`.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer.is_exhausted
   sound: self.deliveries.get(seq, 1)
   faulty: self.deliveries.get(seq, 1) + 1
@@ -667,7 +667,7 @@
 
 - name: interest retention asks one consumer
   story: A message is removed after the first consumer acknowledges it.
-  module: refjs.replica.retention
+  module: refjs.core.replica.retention
   function: remove_acked
   sound: interested(message.subject)
   faulty: interested(message.subject)[:1]
@@ -676,7 +676,7 @@
 
 - name: a purge keeps one message less
   story: '`keep` is one too low.'
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._purge
   insert: entry = Purge(entry.subject, entry.seq, max(0, entry.keep - 1), entry.timestamp)
   killed_by: [P3]
@@ -691,7 +691,7 @@
 - name: a lowered limit is not applied
   alias: a lower limit spares what is stored
   story: A subject exceeds its new limit until its next message arrives.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._enforce_subject_limits
   insert: return
   killed_by: [core]
@@ -705,7 +705,7 @@
 
 - name: a purge leaves the last message
   story: '`keep` is at least 1.'
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._purge
   insert: entry = Purge(entry.subject, entry.seq, max(1, entry.keep), entry.timestamp)
   killed_by: [P11]
@@ -714,7 +714,7 @@
 - name: the deliver policy is ignored
   alias: a new consumer begins at the beginning
   story: Every new consumer starts at the first message.
-  module: refjs.replica.start_position
+  module: refjs.core.replica.start_position
   function: find_start
   insert: config = ConsumerConfig()
   killed_by: [C8]
@@ -723,7 +723,7 @@
 - name: max_ack_pending is ignored
   alias: max_ack_pending is not looked at
   story: A slow worker receives an unlimited number of messages.
-  module: refjs.jetstream.consumers.delivery_order
+  module: refjs.core.jetstream.consumers.delivery_order
   function: DeliveryOrder._has_room
   insert: return True
   killed_by: [C5]
@@ -731,7 +731,7 @@
 
 - name: a pull gets one message too many
   story: A pull request for ten messages receives eleven.
-  module: refjs.consumer.request_queue
+  module: refjs.core.consumer.request_queue
   function: WaitQueue.serve
   insert: |
     if request.batch == 1 and request.delivered == 9:
@@ -741,7 +741,7 @@
 
 - name: two replicas on one server
   story: Placement chooses the same server twice.
-  module: refjs.cluster.placement
+  module: refjs.core.cluster.placement
   function: choose
   sound: return [str(each.server) for each in chosen]
   insert: chosen[-1] = chosen[0]
@@ -751,7 +751,7 @@
 - name: timestamps follow the leader's clock
   alias: a message has the time of its leader's clock
   story: Timestamps decrease after a leader with a fast clock fails.
-  module: refjs.jetstream.streams.stream_host
+  module: refjs.core.jetstream.streams.stream_host
   function: StreamHost.timestamp
   insert: return self.engine.now
   killed_by: [P13]
@@ -760,7 +760,7 @@
 
 - name: a stream counts its gaps
   story: Stream info counts deleted messages.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream.state
   sound: messages=len(store)
   faulty: messages=len(store) + store.num_deleted
@@ -770,7 +770,7 @@
 - name: num_pending counts removed messages
   alias: what was deleted is still to come
   story: Purges and deletes do not reduce `num_pending`.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer.removed
   sound: 'if seq in self.first:'
   insert: self.num_pending += seq in self.first or (seq >= self.next_seq and self.wants(message.subject))
@@ -780,7 +780,7 @@
 - name: a nak's delay is ignored
   alias: a nak's delay is not waited for
   story: The message is redelivered immediately.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._put_off
   sound: entry.delay > 0
   faulty: 'False'
@@ -790,7 +790,7 @@
 - name: in-progress acks are ignored
   alias: a sign of work is not heard
   story: A message is redelivered while a client is still working on it.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._extend
   insert: return
   killed_by: [C11, R10]
@@ -799,7 +799,7 @@
 - name: a read misses an existing key
   alias: a reader is told that there is nothing
   story: One in twenty reads of a key finds no value.
-  module: refjs.stream.search
+  module: refjs.core.stream.search
   function: select
   insert: |
     if last_of and store.last_seq % 20 == 0:
@@ -810,7 +810,7 @@
 - name: a purged key keeps its history
   alias: a key is purged, and its history stays
   story: A rollup removes nothing.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._roll_up
   insert: return
   killed_by: [P11]
@@ -819,7 +819,7 @@
 - name: a stream update is not applied
   alias: an update is granted and not kept
   story: The update succeeds, but the stream keeps its old configuration.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._configure
   sound: decode_stream_config(entry.config)
   faulty: self.config
@@ -828,7 +828,7 @@
 
 - name: a purge keeps one too many
   story: '`keep` is one too high.'
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream._purge
   insert: entry = Purge(entry.subject, entry.seq, entry.keep + (entry.keep > 0), entry.timestamp)
   killed_by: [M5]
@@ -837,14 +837,14 @@
 - name: a deleted consumer keeps running
   alias: a consumer is deleted in words only
   story: The deletion is confirmed but not applied.
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica._delete_consumer
   insert: return ConsumerGone(found=entry.name in self.consumers)
   killed_by: [core]
 
 - name: a request is answered twice
   story: Every API response is sent twice.
-  module: refjs.jetstream.api.request
+  module: refjs.core.jetstream.api.request
   function: ApiRequest.answer
   insert: self._send_reply_and_audit(text, block)
   scenario: vectors
@@ -853,7 +853,7 @@
 - name: an expired ack wait restarts
   alias: an ack wait begins anew when it is over
   story: Pull requests expire although a message is due for redelivery.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._pass_time
   insert: |
     for seq in self.pending.expired(entry.timestamp):
@@ -869,7 +869,7 @@
 
 - name: a removed server keeps its streams
   story: Streams still list a server that was removed from the cluster.
-  module: refjs.cluster.recovery.membership_manager
+  module: refjs.core.cluster.recovery.membership_manager
   function: MembershipManager._move_from_removed
   insert: return
   killed_by: [L5]
@@ -878,7 +878,7 @@
 
 - name: a new server gets no stream
   story: Under-replicated streams stay that way after a server joins.
-  module: refjs.cluster.recovery.membership_manager
+  module: refjs.core.cluster.recovery.membership_manager
   function: MembershipManager._complete
   insert: return
   killed_by: [M3]
@@ -887,7 +887,7 @@
 
 - name: only new messages free the disk
   story: Purged messages stay in the files of an idle stream.
-  module: refjs.storage.segment_usage
+  module: refjs.core.storage.segment_usage
   function: SegmentUsage.is_wasteful
   insert: return False
   killed_by: [P16]
@@ -900,7 +900,7 @@
 
 - name: an erased message is only removed
   story: The payload of a securely deleted message stays on disk.
-  module: refjs.jetstream.streams.stream_host
+  module: refjs.core.jetstream.streams.stream_host
   function: StreamHost.drain
   sound: self.log.erase(self.replica.erased.pop())
   faulty: self.replica.erased.pop()
@@ -912,7 +912,7 @@
 
 - name: a mirror ignores a gap in its deliveries
   story: Messages that were lost on their way to the mirror are never fetched again.
-  module: refjs.jetstream.streams.sources
+  module: refjs.core.jetstream.streams.sources
   function: SourceReader._receive
   sound: delivered.consumer_seq != self._delivery + 1
   faulty: delivered.consumer_seq != self._delivery + 1 and self.key != MIRROR
@@ -921,7 +921,7 @@
 
 - name: a source acknowledges before it stores
   story: A work queue removes messages that its copy's leader never commits.
-  module: refjs.jetstream.streams.sources
+  module: refjs.core.jetstream.streams.sources
   function: SourceReader._control
   sound: self._confirm_soon()
   insert: |
@@ -933,7 +933,7 @@
 
 - name: a restart forgets which messages never expire
   story: '`max_age` removes a message with `Nats-TTL: never` after a restart.'
-  module: refjs.stream.expiry
+  module: refjs.core.stream.expiry
   function: Expiry.read
   append: self._forever = {}
   killed_by: [R10]
@@ -941,7 +941,7 @@
 
 - name: a leader without a quorum never steps down
   story: Followers that still hear the leader elect no other, although they form a majority.
-  module: refjs.raft.leader
+  module: refjs.core.raft.leader
   function: check_quorum
   sound: heard < state.members.quorum
   faulty: 'False'
@@ -950,7 +950,7 @@
 
 - name: max_age is ten times too long
   story: Messages stay long after they should have expired.
-  module: refjs.stream.expiry
+  module: refjs.core.stream.expiry
   function: Expiry.next_deadline
   sound: first.ts + max_age
   faulty: first.ts + 10 * max_age
@@ -962,7 +962,7 @@
 
 - name: consumer info counts unacknowledged messages as pending
   story: '`num_pending` includes messages that were already delivered.'
-  module: refjs.jetstream.consumers.consumer_host
+  module: refjs.core.jetstream.consumers.consumer_host
   function: ConsumerHost.info
   sound: return info
   insert: info.num_pending += info.num_ack_pending
@@ -977,7 +977,7 @@
 
 - name: a consumer deletion is only confirmed
   story: The server answers the request without proposing the deletion.
-  module: refjs.jetstream.api.consumer_api
+  module: refjs.core.jetstream.api.consumer_api
   function: ConsumerApi.delete
   sound: host.delete(answer)
   faulty: request.answer(answers.success(request.kind))
@@ -990,7 +990,7 @@
 
 - name: two updates of one revision both win
   story: An expected subject sequence is not compared with a message that was still uncommitted when the update arrived.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream.check_sequences
   insert: |
     newest = self.store.get(self._last_seq_of(entry.subject))
@@ -1001,7 +1001,7 @@
 
 - name: a refused batch is stored in part
   story: A full stream rejects a large atomic batch, but keeps the messages that fit.
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica._publish_batch
   sound: self.stream.store.add_stray(message.location)
   faulty: self._publish(message) if len(entry.messages) > 100 else self.stream.store.add_stray(message.location)
@@ -1010,7 +1010,7 @@
 
 - name: a failover deletes a polled consumer
   story: A new leader measures `inactive_threshold` from the creation of the consumer.
-  module: refjs.jetstream.consumers.consumer_host
+  module: refjs.core.jetstream.consumers.consumer_host
   function: ConsumerHost.start_serving
   sound: self._idle.since = self.engine.now
   faulty: self._idle.since = self.consumer.created

@@ -20,8 +20,8 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from refjs.core.types.rng import Rng
 from refjs.terminal import Progress
-from refjs.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.conformance_pass import conformance_plans
 from sim.mutants.campaign import raft_rules_with_bug
@@ -161,10 +161,10 @@ def sample_mutants(modules: Sequence[str], most: int, seed: int = 1) -> list[Mut
 
 def core_modules() -> list[str]:
     """Return the modules of ``PACKAGES`` that simulated servers run."""
-    root = module_path("refjs.core_build").parent
+    root = module_path("refjs.core.__init__").parent
     files = [file for package in PACKAGES for file in sorted((root / package).rglob("*.py")) if file.stem[0] != "_"]
     names = [".".join(file.relative_to(root).with_suffix("").parts) for file in files]
-    return [f"refjs.{name}" for name in names if name not in _NOT_SIMULATED]
+    return [f"refjs.core.{name}" for name in names if name not in _NOT_SIMULATED]
 
 
 @final

@@ -7,7 +7,7 @@
 # leader before its first entry commits does not find the message.
 - name: a new leader serves before it has applied earlier entries
   story: A new leader answers requests before it has applied the entries of earlier terms.
-  module: refjs.raft.node
+  module: refjs.core.raft.node
   function: Raft.leads
   sound: state.applied >= state.lead_began and not state.transfer_to
   faulty: not state.transfer_to
@@ -15,7 +15,7 @@
 # server then fails, the two remaining servers elect no meta leader and stream creation stalls.
 - name: a truncated membership change stays in effect
   story: A server keeps the membership from an uncommitted entry that the leader has overwritten.
-  module: refjs.raft.state
+  module: refjs.core.raft.state
   function: State.cut_from
   sound: self.members.truncate_from(index)
   faulty: pass
@@ -23,7 +23,7 @@
 # itself as the only voter, and acknowledges publishes that the other replicas never store.
 - name: a restart prefers the initial peers to the snapshot's
   story: A restarted founding member uses the group's initial membership instead of the membership in its snapshot.
-  module: refjs.raft.state
+  module: refjs.core.raft.state
   function: _recover_membership
   sound: if recovered.snapshot is None else recovered.snapshot.members
   faulty: if config.peers or recovered.snapshot is None else recovered.snapshot.members
@@ -31,7 +31,7 @@
 # The two followers elect a leader that lacks acknowledged messages.
 - name: a wiped server votes after its first batch of entries
   story: A server that lost its disk takes its own commit index as the catch-up target instead of the leader's.
-  module: refjs.raft.follower
+  module: refjs.core.raft.follower
   function: _catch_up
   sound: (message.term, message.commit)
   faulty: (message.term, state.commit)
@@ -39,7 +39,7 @@
 # snapshot. The server keeps the old stream, so reads return deleted messages or the new stream lacks a replica.
 - name: a meta snapshot keeps a stream that was recreated
   story: A server compares the streams in a meta snapshot with its own by name instead of by Raft group.
-  module: refjs.jetstream.api.jetstream
+  module: refjs.core.jetstream.api.jetstream
   function: JetStream._restore
   sound: 'if known.group not in wanted:'
   faulty: 'if (known.account, known.name) not in [(each.account, each.name) for each in wanted.values()]:'
@@ -50,7 +50,7 @@
 # After the next checkpoint, the message on the second subject cannot be read.
 - name: a restart frees the reserved subject ID
   story: Loading an index adds subject ID 0, which marks an empty row, to the list of free IDs.
-  module: refjs.stream.paging
+  module: refjs.core.stream.paging
   function: _load_chains
   sound: if each is None and number]
   faulty: if each is None]
@@ -58,7 +58,7 @@
 # delivered again after the restart.
 - name: a confirmed ack is not fsynced
   story: With sync_interval always, a standalone server skips the fsync for all consumer entries, not only for deliveries.
-  module: refjs.replica.stream_log
+  module: refjs.core.replica.stream_log
   function: StreamLog.propose
   sound: not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver))
   faulty: not isinstance(entry, ForConsumer)
@@ -66,7 +66,7 @@
 # After a restart, that message has a higher sequence than its publish ack reported.
 - name: rejected publishes use up sequences in a replay
   story: A standalone server logs sequences for pipelined publishes if the first of them fits under max_msgs.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream.takes_all
   sound: config.max_msgs < len(self.store) + count
   faulty: config.max_msgs <= len(self.store)
@@ -74,7 +74,7 @@
 # When that follower becomes leader, it gives a new message the sequence of a deleted one.
 - name: a fetched snapshot ends at its last stored message
   story: A follower that fetches a snapshot takes the stream's last sequence from the newest message that still exists.
-  module: refjs.replica.snapshot_parts
+  module: refjs.core.replica.snapshot_parts
   function: SnapshotBuilder.finish
   sound: store.pass_over(last_seq + 1)
   faulty: store.pass_over(max(first_seq, store.last_seq + 1))
@@ -82,7 +82,7 @@
 # returns the message that was acknowledged with the next sequence.
 - name: messages after a damaged record are renumbered
   story: Recovery reports the messages in a damaged record as lost, but does not skip their sequences.
-  module: refjs.replica.stream_log
+  module: refjs.core.replica.stream_log
   function: StreamLog._skip_to
   sound: self.replica.stream.lose(last)
   faulty: self.replica.stream.count_lost(list(range(first, last + 1)))
@@ -93,7 +93,7 @@
 # after max_age has passed.
 - name: a new leader does not start the expiry timer
   story: After a failover or restart, messages expire only when another publish or a removal sets the timer.
-  module: refjs.jetstream.streams.stream_host
+  module: refjs.core.jetstream.streams.stream_host
   function: StreamHost._start_serving
   sound: self._expiry.start()
   faulty: self._expiry._is_running = True
@@ -101,7 +101,7 @@
 # stream stores the batch twice.
 - name: a retried atomic batch is stored twice
   story: An atomic batch checks its message IDs against each other, but not against the duplicate window.
-  module: refjs.stream.batch_validation
+  module: refjs.core.stream.batch_validation
   function: _BatchChecker._check_id
   sound: conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp)
   faulty: conditions.msg_id in self._ids
@@ -109,7 +109,7 @@
 # requests the messages after that delivery, the stream rejects them as out of order, and copying stalls.
 - name: a source resumes after the last message that it received
   story: A source that requests a new consumer starts after its last received message instead of its last stored one.
-  module: refjs.jetstream.streams.sources
+  module: refjs.core.jetstream.streams.sources
   function: SourceReader._ask
   sound: else position.seq
   faulty: else max(self._seq, position.seq)
@@ -117,7 +117,7 @@
 # missing on the new leader.
 - name: followers ignore the keep count of a purge
   story: The log entry of a purge omits `keep`, so only the leader that proposed the purge retains the newest messages.
-  module: refjs.stream.entries
+  module: refjs.core.stream.entries
   function: _write_removal
   sound: writer.u64(entry.keep)
   faulty: writer.u64(0)
@@ -125,7 +125,7 @@
 # second message stays readable until the first one expires.
 - name: a checkpoint orders TTLs by sequence
   story: A checkpoint lists the per-message expiry times in sequence order, and a restart uses that list as a heap.
-  module: refjs.stream.expiry
+  module: refjs.core.stream.expiry
   function: Expiry.write
   sound: sorted(self._own)
   faulty: 'sorted(self._own, key=lambda each: each[1])'
@@ -136,7 +136,7 @@
 # The server confirms the ack of message 3 but ignores it, so messages 2 and 3 are delivered again.
 - name: an ack of a redelivery moves the ack floor too far
   story: With ack policy all, the ack floor moves to the consumer sequence of the redelivery instead of the first delivery.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._ack_through
   sound: consumer_seq if acknowledged is None else acknowledged.consumer_seq
   faulty: consumer_seq
@@ -144,7 +144,7 @@
 # request receives neither the next message nor a timeout status.
 - name: a cancelled delivery uses up a pull request
   story: A pull request is charged for a message that was acknowledged or removed before its delivery committed.
-  module: refjs.jetstream.consumers.consumer_host
+  module: refjs.core.jetstream.consumers.consumer_host
   function: ConsumerHost._deliver
   sound: self.service.give_back(decision, index)
   faulty: pass
@@ -152,7 +152,7 @@
 # continues from its old position and skips the messages that the reset should deliver again.
 - name: a delivery that was planned before a reset is applied
   story: A consumer reset does not invalidate the deliveries that the leader proposed from the old position.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._reset
   sound: self.revision += 1
   faulty: pass
@@ -160,7 +160,7 @@
 # further message until another event wakes the consumer.
 - name: a removed pending message does not wake its consumer
   story: A consumer that max_ack_pending blocks does not resume when the stream removes an unacknowledged message.
-  module: refjs.jetstream.streams.stream_host
+  module: refjs.core.jetstream.streams.stream_host
   function: StreamHost._publish_terminated
   sound: host.wake()
   faulty: pass
@@ -168,7 +168,7 @@
 # the delivery count 2 again, so the message can exceed max_deliver.
 - name: a snapshot stores redeliveries as deliveries
   story: A consumer's snapshot holds each message's number of redeliveries, which is restored as its number of deliveries.
-  module: refjs.consumer.snapshot
+  module: refjs.core.consumer.snapshot
   function: write_consumer
   sound: writer.u64(count)
   faulty: writer.u64(count - 1)

@@ -7,7 +7,7 @@
 # acknowledge publishes, and two different messages get the same sequence.
 - name: a learner counts toward the commit quorum
   story: A leader counts the acknowledgements of learners as well as voters when it advances the commit index.
-  module: refjs.raft.leader
+  module: refjs.core.raft.leader
   function: advance_commit
   sound: state.progress.items() if peer in state.members.peers]
   faulty: state.progress.items()]
@@ -15,7 +15,7 @@
 # the next election with its longer log, and the acknowledged message is lost.
 - name: a longer log from an older term wins a vote
   story: A voter accepts a candidate whose log is longer than its own, although the log ends in an older term.
-  module: refjs.raft.election
+  module: refjs.core.raft.election
   function: _at_least_as_good
   sound: return (request.last_term, request.last_index) >= max(state.memory_log.end, state.catch_up_target)
   faulty: |-
@@ -25,7 +25,7 @@
 # office. If another server then fails, stream creation stalls.
 - name: a lost snapshot chunk is never sent again
   story: A leader restarts the timeout of a stalled snapshot transfer without resending the unacknowledged chunks.
-  module: refjs.raft.leader
+  module: refjs.core.raft.leader
   function: _look_after_snapshot
   sound: snapshot_transfer.again()
   faulty: pass
@@ -33,7 +33,7 @@
 # partition heals, the first client gets an ack with the sequence of the other client's message.
 - name: a deposed leader acknowledges an overwritten publish
   story: A server keeps its pending publish acks when it loses leadership, and answers them from the new leader's entries.
-  module: refjs.jetstream.streams.stream_host
+  module: refjs.core.jetstream.streams.stream_host
   function: StreamHost.drain
   sound: self._acks.forget()
   faulty: pass
@@ -41,7 +41,7 @@
 # the stream keeps its previous configuration.
 - name: a meta snapshot resets stream revisions
   story: A meta snapshot stores each stream assignment with revision 1, so replicas ignore the next update as outdated.
-  module: refjs.replica.metadata_entries
+  module: refjs.core.replica.metadata_entries
   function: write_assignments
   sound: each.succeeded_by(each.config, each.revision)
   faulty: each.succeeded_by(each.config, 1)
@@ -52,7 +52,7 @@
 # servers then lose power. The second message is missing after the restart.
 - name: an earlier fsync releases a later acknowledgement
   story: A follower acknowledges an entry after the oldest pending fsync instead of the fsync that covers the entry.
-  module: refjs.raft.state
+  module: refjs.core.raft.state
   function: State._ticket_of
   sound: 'if last_index >= index:'
   faulty: 'if last_index > self.durable:'
@@ -60,7 +60,7 @@
 # finds its log damaged and cannot vote. If another server is down, the stream has no leader and publishes stall.
 - name: a log conflict is truncated only in memory
   story: The write-ahead log forgets conflicting records without truncating the file, and appends new records after them.
-  module: refjs.storage.write_ahead_log
+  module: refjs.core.storage.write_ahead_log
   function: Wal.truncate_from
   sound: self._disk.truncate(self.name, size)
   faulty: pass
@@ -68,7 +68,7 @@
 # restart, a read by sequence returns the deleted message.
 - name: a removal does not mark its index page as changed
   story: A checkpoint keeps the old copy of an index page if the only change to the page was the removal of a row.
-  module: refjs.stream.message_index
+  module: refjs.core.stream.message_index
   function: MessageIndex.remove
   sound: page.changes += 1
   faulty: pass
@@ -76,7 +76,7 @@
 # longer be read.
 - name: a checkpoint loses the bodies of an atomic batch
   story: A standalone server indexes the messages of an atomic batch as if each one had its own log record.
-  module: refjs.replica.stream_log
+  module: refjs.core.replica.stream_log
   function: StreamLog._set_locations
   sound: publish.location = -location
   faulty: publish.location = location
@@ -84,7 +84,7 @@
 # restart, the stream stores a retry of that publish a second time.
 - name: a checkpoint keeps the expired use of a message ID
   story: The cached encoding of the duplicate window treats an expired ID as current if a later message has the same ID.
-  module: refjs.stream.encoded_ids
+  module: refjs.core.stream.encoded_ids
   function: _Block.has_expired
   sound: self.last_id not in known or known[self.last_id][1] != self.last_seq
   faulty: self.last_id not in known
@@ -95,7 +95,7 @@
 # Messages then stay readable after max_age has passed.
 - name: a re-elected leader never expires messages
   story: A server that loses leadership keeps waiting for its uncommitted expiry entry in its next term as leader.
-  module: refjs.jetstream.streams.expiry_timer
+  module: refjs.core.jetstream.streams.expiry_timer
   function: ExpiryTimer.stop
   sound: self.is_proposed = False
   faulty: pass
@@ -103,7 +103,7 @@
 # mirror never stores the lost message.
 - name: a mirror or source accepts a skipped consumer sequence
   story: A mirror or source requests a new consumer after a repeated consumer sequence, but not after a skipped one.
-  module: refjs.jetstream.streams.sources
+  module: refjs.core.jetstream.streams.sources
   function: SourceReader._receive
   sound: delivered.consumer_seq != self._delivery + 1
   faulty: delivered.consumer_seq <= self._delivery
@@ -111,7 +111,7 @@
 # duplicate ack, but the stream never stores the message.
 - name: a rejected publish enters the duplicate window
   story: A stream records a message ID before it checks whether it has room for the message.
-  module: refjs.stream.stream
+  module: refjs.core.stream.stream
   function: Stream.publish
   sound: |-
     if not wanted:
@@ -123,7 +123,7 @@
 # ack, and the stream stores the batch without that message.
 - name: an atomic batch commits with a missing message
   story: An atomic batch rejects a repeated batch sequence, but accepts a sequence that skips a message.
-  module: refjs.jetstream.streams.atomic_batches
+  module: refjs.core.jetstream.streams.atomic_batches
   function: AtomicBatches._check_sequence
   sound: sequence != taken + 1
   faulty: sequence <= taken
@@ -131,7 +131,7 @@
 # third consumer. The message is removed, so the consumer that did not acknowledge it gets no redelivery.
 - name: deleting a consumer removes a message that another awaits
   story: The sweep of an interest stream removes a delivered message once any remaining consumer has acknowledged it.
-  module: refjs.replica.retention
+  module: refjs.core.replica.retention
   function: find_unneeded_messages
   sound: if not any(consumer.awaits(message.seq) for consumer in consumers)
   faulty: if not consumers or not all(consumer.awaits(message.seq) for consumer in consumers)
@@ -142,7 +142,7 @@
 # from a checkpoint. The later message is not redelivered after its ack wait, but only when the nak delay ends.
 - name: restored ack deadlines expire in sequence order
   story: A consumer assumes that ack deadlines are added in ascending order, which a restored checkpoint does not ensure.
-  module: refjs.consumer.pending
+  module: refjs.core.consumer.pending
   function: PendingSet.add
   sound: self._time(pending)
   faulty: pass
@@ -150,7 +150,7 @@
 # The consumer never delivers the stored messages that match the new filter.
 - name: a skip that was planned under the old filter is applied
   story: A consumer moves past the messages that its old filter excluded, although the filter has changed since the search.
-  module: refjs.consumer.consumer
+  module: refjs.core.consumer.consumer
   function: Consumer._skip
   sound: entry.revision == self.revision and not self.delivered.consumer_seq
   faulty: not self.delivered.consumer_seq
@@ -158,14 +158,14 @@
 # messages on the other subject.
 - name: a purge of one subject skips a consumer's other subjects
   story: A filtered purge moves a consumer forward if the purge covers any of its filters instead of all of them.
-  module: refjs.replica.replica
+  module: refjs.core.replica.replica
   function: Replica._notify_purged
   sound: elif all(is_subset(each, pattern) for each in filters)
   faulty: elif any(is_subset(each, pattern) for each in filters)
 # A leader that has lost its followers confirms an ack and then fails. The new leader delivers the message again.
 - name: an ack is confirmed before it commits
   story: A leader answers an ack with a reply subject when it proposes the entry instead of when it applies the entry.
-  module: refjs.jetstream.consumers.consumer_host
+  module: refjs.core.jetstream.consumers.consumer_host
   function: ConsumerHost._take_ack
   sound: self._propose(ack.entry, acks.confirmation(self.engine.router, self.account, b"" if ack.next else reply))
   faulty: |-
@@ -175,7 +175,7 @@
 # changes. The new leader deletes the consumer immediately, and the client gets "consumer not found".
 - name: a new leader deletes a consumer that is in use
   story: A leader measures a consumer's idle time from its last replicated delivery instead of from the start of service.
-  module: refjs.jetstream.consumers.consumer_host
+  module: refjs.core.jetstream.consumers.consumer_host
   function: ConsumerHost.start_serving
   sound: self._idle.since = self.engine.now
   faulty: self._idle.since = self.consumer.timestamp

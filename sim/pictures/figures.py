@@ -12,8 +12,8 @@ from typing import Final, Literal, TypeAlias
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from refjs.core.types.units import SECOND
 from refjs.terminal import escape_control_chars
-from refjs.types.units import SECOND
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.lanes import groups
 from sim.checkers.evidence import Evidence, collect

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import pairwise, takewhile
 from typing import Final, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals, merge_fault_intervals
 from sim.analysis.kills import kill_kind
 from sim.analysis.lanes import Role, Span, groups, lanes

@@ -21,7 +21,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes

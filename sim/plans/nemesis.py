@@ -6,7 +6,7 @@ from typing import final
 
 from simpy.events import ProcessGenerator
 
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from sim.faults import Fault
 from sim.faults.targets import Deployment, FaultContext, Operated, Operation
 from sim.histories.history import History

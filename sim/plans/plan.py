@@ -12,7 +12,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.saved_text import as_utf8
+from refjs.core.types.saved_text import as_utf8
 from sim.bad_input import BadInputError
 from sim.faults import (
     LEADER,

@@ -14,12 +14,12 @@ from refjs.control.fields import ControlError
 from refjs.control.rules import Action, Rule
 from refjs.control.sandbox import Sandbox, leader_of
 from refjs.control.traffic import Traffic as Seen
-from refjs.engine.events import DeadlineReached, Received
+from refjs.core.engine.events import DeadlineReached, Received
+from refjs.core.jetstream.consumers import acks
+from refjs.core.types.message import Message
+from refjs.core.types.units import MILLISECOND, Nanos, Subject
+from refjs.core.wire import headers
 from refjs.explain.phrases import printable
-from refjs.jetstream.consumers import acks
-from refjs.types.message import Message
-from refjs.types.units import MILLISECOND, Nanos, Subject
-from refjs.wire import headers
 from sim.app.traffic import EVENTS_MAX, Journal, Traffic
 from sim.programs.plan import FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
 

@@ -9,9 +9,9 @@ from typing import Annotated, Final, Literal, NamedTuple, final
 
 import msgspec
 
-from refjs.types.guarantee import Guarantee
-from refjs.types.rng import Rng
-from refjs.types.saved_text import as_utf8
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.rng import Rng
+from refjs.core.types.saved_text import as_utf8
 from sim.plans.plan import BadPlanError
 from sim.plans.yaml_file import BadYamlError, dump_yaml, parse_yaml
 from sim.world.world import World

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from refjs.control.fields import ControlError
 from refjs.control.hub import Hub
 from refjs.control.local import LocalHub
-from refjs.types.guarantee import Guarantee
-from refjs.types.units import SECOND
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.units import SECOND
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.programs.plan import ProgramPlan, generate_faults

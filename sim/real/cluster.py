@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
-from refjs.errors import table
-from refjs.raft.messages import Members
+from refjs.core.errors import table
+from refjs.core.raft.messages import Members
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import MILLISECOND, Nanos, ServerId
 from refjs.testing.sockets import LOOPBACK
-from refjs.types.peer_id import peer_id
-from refjs.types.units import MILLISECOND, Nanos, ServerId
 from sim.clients.application import Application
 from sim.clients.real_time import Live, LiveLine
 from sim.clients.session import Caller

@@ -12,10 +12,10 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.core.types.time_text import parse_time
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from refjs.testing.sockets import LOOPBACK
-from refjs.types.time_text import parse_time
-from refjs.types.units import SECOND, Nanos
-from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.info_responses import Placement, StreamState
 from sim.clients.real_time import DirectDialer, Live

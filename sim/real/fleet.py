@@ -9,9 +9,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.testing.route_proxy import Carry, Deliver, RouteRelay
 from refjs.testing.sockets import LOOPBACK, Connection, Poller
-from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.bad_input import BadInputError
 from sim.clients.real_time import Live
 from sim.faults import Ambush

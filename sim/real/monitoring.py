@@ -8,10 +8,10 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
-from refjs.cluster.logs import META
+from refjs.core.cluster.logs import META
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.testing.sockets import LOOPBACK, Connection
-from refjs.types.peer_id import peer_id
-from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from sim.clients.info_responses import Peer, Placement, Sequences, StreamState
 from sim.clients.real_time import Live
 from sim.histories.history import History

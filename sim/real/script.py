@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from importlib.resources import files
 from typing import Final
 
-from refjs.types.peer_id import peer_id
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import MILLISECOND, SECOND
 from sim import faults as f
 from sim.checkers.evidence import collect
 from sim.checkers.expectations import may_remove_without_purge

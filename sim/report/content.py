@@ -10,7 +10,7 @@ from typing import Final, TypeAlias, final
 
 import msgspec
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals
 from sim.analysis.kills import KillKind, kill_kind
 from sim.analysis.lanes import groups, lanes

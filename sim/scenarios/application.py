@@ -9,10 +9,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.cluster.weakening import Weakening
-from refjs.types.guarantee import Guarantee
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.cluster.weakening import Weakening
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
 from sim.bad_input import BadInputError

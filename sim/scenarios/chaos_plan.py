@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.faults import (
     LEADER,
     BadWeather,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, BadWeather, Fault, Kill, Partition, PowerFailure, Upgrade
 from sim.plans.actions import STREAM, AddStream, default_workload

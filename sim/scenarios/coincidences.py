@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.faults import (
     LEADER,
     Fate,

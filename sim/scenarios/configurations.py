@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.types.config import StreamConfig
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.checkers.origins import RESUME_NS
 from sim.plans.actions import Action, AddConsumer, AddStream, DeleteMessages, Ids, Publish, Purge, Vary, Work
 from sim.plans.plan import Plan

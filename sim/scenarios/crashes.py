@@ -7,7 +7,7 @@ import linecache
 from traceback import FrameSummary, extract_tb
 from typing import Final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.histories.records import Failed
 from sim.wording import truncate_for_quote
 

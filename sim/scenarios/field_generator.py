@@ -13,7 +13,7 @@ from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_or
 
 import msgspec
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.faults import LEADER, Fate, Fault, HandOver
 
 ELECTION_MS: Final = 600, 2_000

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final, final
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.cluster.profiles import NATS_2_10_21, NATS_2_10_22, NATS_2_12_1, NATS_2_15, KnownBug, Profile
 from sim.faults import (
     LEADER,

@@ -9,9 +9,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.cluster.recovery.single_replica_recovery import TIMEOUT
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.cluster.recovery.single_replica_recovery import TIMEOUT
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.clients.concurrent_admin import TAGS, TIMEOUT_NS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.small_sizes import small_sizes

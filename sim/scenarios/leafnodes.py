@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.faults import Clog, Fault, Kill, Partition, Pause, PowerFailure, SlowLinks
 from sim.leafnodes.deliveries import leaf_deliveries
 from sim.leafnodes.deployment import CLUSTER_SIZE, RECOVERY_NS, LeafDeployment

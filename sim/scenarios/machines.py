@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.faults import (
     LEADER,
     BitFlips,

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.faults import (
     LEADER,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.checkers.account_changes import check_logins_match_accounts
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.faults import Fault, Kill, Partition, PowerFailure

@@ -12,15 +12,15 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from refjs.api_json.consumer_requests import decode_consumer_create, set_name_from_subject
-from refjs.api_json.stream_config_request import decode_stream_config
-from refjs.consumer import config as consumer_rules
-from refjs.errors.table import ApiError
-from refjs.stream import config as stream_rules
-from refjs.types.config import ConsumerConfig, StreamConfig
-from refjs.types.profile import DEFAULT
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.api_json.consumer_requests import decode_consumer_create, set_name_from_subject
+from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.consumer import config as consumer_rules
+from refjs.core.errors.table import ApiError
+from refjs.core.stream import config as stream_rules
+from refjs.core.types.config import ConsumerConfig, StreamConfig
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND
 from sim.scenarios.field_generator import pick_one, shuffled
 
 Config: TypeAlias = dict[str, object]

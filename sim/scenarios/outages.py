@@ -6,8 +6,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.checkers.availability import STEP_DOWN_NS
 from sim.faults import LEADER, Bridge, Clog, Fault, HandOver, Kill, Partition, Pause, PowerFailure
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge

@@ -12,8 +12,8 @@ from typing import Final, get_args
 
 from msgspec.structs import replace
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.faults import (
     Ambush,
     Blow,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.standalone_server import StandaloneServer
 from sim.faults import LEADER, Fault, PowerFailure

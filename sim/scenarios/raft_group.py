@@ -12,10 +12,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import NOBODY
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import NOBODY
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.cluster.raft_group import RaftGroup
 from sim.cluster.raft_steps import RaftSteps
 from sim.faults import (

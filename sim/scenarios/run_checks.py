@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from sim.checkers.availability import L6
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect

@@ -13,8 +13,8 @@ from typing import Final, Protocol, TypeAlias, final
 
 import msgspec
 
-from refjs.types.rng import Rng
-from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
 from sim.cluster.profiles import PROFILES

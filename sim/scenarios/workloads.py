@@ -12,8 +12,8 @@ from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Contend, KeyValue, Publish, Pull, Work
 from sim.plans.plan import Plan

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.histories.history import History
 from sim.histories.records import Delivered, Ended, Invoked
 from sim.plans.actions import Action, Crash, Work

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
 from sim.faults import Fault, Kill, LameDuck, LostDisk, Partition, Pause, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Crash, Publish, Work
 from sim.plans.plan import Plan

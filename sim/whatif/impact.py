@@ -8,7 +8,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import collect
 from sim.histories.history import History

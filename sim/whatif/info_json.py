@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal, final
 
 import msgspec
 
-from refjs.types.units import MINUTE
+from refjs.core.types.units import MINUTE
 from sim.whatif.settings import BadSettingsError, Consumer, Settings, Span
 from sim.wording import format_validation_error
 

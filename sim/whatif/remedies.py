@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from refjs.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.core.types.units import MILLISECOND, MINUTE, SECOND
 from sim.whatif.failures import Failure
 from sim.whatif.inputs import WAIT_MAX
 from sim.whatif.settings import Consumer, Load, Settings, format_short_duration

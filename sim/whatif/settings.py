@@ -7,8 +7,8 @@ from typing import Annotated, Final, Literal, final
 
 import msgspec
 
-from refjs.types.time_text import format_duration
-from refjs.types.units import MINUTE, SECOND, Nanos
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import MINUTE, SECOND, Nanos
 from sim.bad_input import BadInputError
 
 SYNC_INTERVAL: Final[Nanos] = 2 * MINUTE

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 
 if TYPE_CHECKING:
     from sim.world.splitmix import Numbers

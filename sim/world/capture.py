@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.world.message_text import Frame
 from sim.world.world import World
 

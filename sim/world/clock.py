@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.world.world import EPOCH_NS
 
 _MILLION: Final = 1_000_000

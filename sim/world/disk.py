@@ -23,9 +23,9 @@ from enum import StrEnum, unique
 from functools import partial
 from typing import Final, TypeAlias, assert_never, final
 
-from refjs.storage.disk import DiskError, DiskFull
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.storage.disk import DiskError, DiskFull
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.world.batched_rng import BatchedRng
 from sim.world.cues import Cue
 from sim.world.world import World
@@ -211,7 +211,7 @@ def _directory_of(name: str) -> str:
 
 @final
 class SimDisk:
-    """The simulated disk of one server, implementing ``refjs.storage.disk.Disk``."""
+    """The simulated disk of one server, implementing ``refjs.core.storage.disk.Disk``."""
 
     __slots__ = (
         "_batched_rng",

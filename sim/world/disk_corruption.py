@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import Final, Protocol, assert_never, final
 
-from refjs.storage.store_format import MARKERS
-from refjs.types.rng import Rng
+from refjs.core.storage.store_format import MARKERS
+from refjs.core.types.rng import Rng
 from sim.world.disk import VOTES
 
 CHUNK: Final = 4096

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.raft.messages import AppendEntries, InstallSnapshot, Message
+from refjs.core.raft.messages import AppendEntries, InstallSnapshot, Message
 
 _FRAME_BYTES: Final = 40
 

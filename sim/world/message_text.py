@@ -6,8 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Final, assert_never, final
 
-from refjs.cluster.events import PeerReceived, PeersReceived, SyncsDone
-from refjs.cluster.messages import (
+from refjs.core.cluster.events import PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.messages import (
     AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
@@ -23,10 +23,10 @@ from refjs.cluster.messages import (
     ReplicaNote,
     ServerStatus,
 )
-from refjs.cluster.replica_work import IN_PARTS, Topic
-from refjs.engine.events import DeadlineReached, DiskSynced, Received
-from refjs.engine.router import RouteTo
-from refjs.raft.messages import (
+from refjs.core.cluster.replica_work import IN_PARTS, Topic
+from refjs.core.engine.events import DeadlineReached, DiskSynced, Received
+from refjs.core.engine.router import RouteTo
+from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRejected,
@@ -39,7 +39,7 @@ from refjs.raft.messages import (
     TimeoutNow,
     VoteReply,
 )
-from refjs.types.message import Message as Published
+from refjs.core.types.message import Message as Published
 
 _SHOWN: Final = 240
 _ENTRIES_SHOWN: Final = 6

@@ -19,7 +19,7 @@ from typing import Final, TypeAlias, final
 
 import msgspec
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.world.batched_rng import BatchedRng
 from sim.world.setup import Weather
 from sim.world.topology import MILLION, Graph, Path, all_paths, full_mesh, generate_spread

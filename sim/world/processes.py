@@ -12,7 +12,7 @@ from typing import final
 import simpy
 from simpy.events import NORMAL, EventPriority
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from sim.world.world import World
 
 

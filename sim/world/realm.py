@@ -9,11 +9,11 @@ import json
 from hashlib import sha256, sha512
 from typing import Final, final
 
-from refjs.account.claims.jwt import encode_jwt
-from refjs.account.claims.nkey import Role, decode_public_key, encode_public_key
-from refjs.account.config import SecurityConfig, TrustConfig
-from refjs.account.external_services import LOOKUP_TIMEOUT
-from refjs.types.units import MINUTE, SECOND, Nanos
+from refjs.core.account.claims.jwt import encode_jwt
+from refjs.core.account.claims.nkey import Role, decode_public_key, encode_public_key
+from refjs.core.account.config import SecurityConfig, TrustConfig
+from refjs.core.account.external_services import LOOKUP_TIMEOUT
+from refjs.core.types.units import MINUTE, SECOND, Nanos
 from sim.world.world import EPOCH_NS
 
 _UNLIMITED: Final = dict.fromkeys(("subs", "data", "payload", "imports", "exports", "conn", "leaf"), -1)

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, TypeAlias, assert_never, final
 
-from refjs.cluster.membership_change import reshape
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import Entry, EntryKind, Message, Snapshot
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import Nanos, ServerId
+from refjs.core.cluster.membership_change import reshape
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import Entry, EntryKind, Message, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import Nanos, ServerId
 from sim.world.disk import SimDisk
 
 GROUP: Final = "raft"

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Final
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 
 _COMPRESSED: Final = b"\x00"
 _PLAIN: Final = 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 
 
 class Scheduler(Protocol):

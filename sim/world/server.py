@@ -13,8 +13,8 @@ from collections.abc import Callable
 from enum import StrEnum, unique
 from typing import Generic, TypeVar, final
 
-from refjs.storage.disk import DiskError
-from refjs.types.units import Nanos
+from refjs.core.storage.disk import DiskError
+from refjs.core.types.units import Nanos
 from sim.world.clock import Clock
 from sim.world.cues import Cue
 from sim.world.disk import Fate, PowerCut, SimDisk

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias, final
 
-from refjs.account.config import SecurityConfig
-from refjs.engine.server_quota import JetStreamBounds
+from refjs.core.account.config import SecurityConfig
+from refjs.core.engine.server_quota import JetStreamBounds
 
 
 @final

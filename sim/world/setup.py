@@ -7,9 +7,9 @@ from typing import Annotated, TypeAlias, final
 
 import msgspec
 
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.units import MICROSECOND, MILLISECOND, Nanos
 from refjs.testing.durations import nanoseconds
-from refjs.types.guarantee import Guarantee
-from refjs.types.units import MICROSECOND, MILLISECOND, Nanos
 from sim.limits import YEAR_MS, Millis, Number, SyncInterval
 from sim.world.releases import Release
 from sim.world.topology import Shape

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 import numpy as np
 
-from refjs.types.rng import FIRST_MIX, SECOND_MIX, STEP
+from refjs.core.types.rng import FIRST_MIX, SECOND_MIX, STEP
 
 Numbers: TypeAlias = "np.ndarray[tuple[int], np.dtype[np.uint64]]"
 

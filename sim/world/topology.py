@@ -15,7 +15,7 @@ from itertools import combinations, pairwise, permutations
 from math import log
 from typing import TYPE_CHECKING, Final, TypeAlias, assert_never, final
 
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.world.batched_rng import BatchedRng
 
 if TYPE_CHECKING:

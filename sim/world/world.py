@@ -16,8 +16,8 @@ from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final, TypeAlias, final
 
-from refjs.types.rng import Rng
-from refjs.types.units import Nanos
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import Nanos
 from sim.world.cues import Cues
 
 Action: TypeAlias = Callable[[], None]

@@ -22,9 +22,9 @@ import pytest
 from refjs.conform.inprocess import in_process
 from refjs.conform.link import Arrival, Link, parse_url
 from refjs.conform.vector import Need, Operation
-from refjs.types.units import Nanos
-from refjs.wire import encode
-from refjs.wire.client import ClientParser, MsgReceived
+from refjs.core.types.units import Nanos
+from refjs.core.wire import encode
+from refjs.core.wire.client import ClientParser, MsgReceived
 
 Rewrite: TypeAlias = Callable[[bytes], bytes]
 Object: TypeAlias = dict[str, Any]

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.broker.broker import Broker
 from refjs.conform.inprocess import BrokerLink, Steps, new_broker
 from refjs.conform.link import Link
-from refjs.engine.events import Effect, Event, Received, Send
-from refjs.types.units import Nanos
-from refjs.wire import encode
-from refjs.wire.client import ClientParser, MsgReceived
-from refjs.wire.operations import Connect, Operation, Publish, Subscribe
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.events import Effect, Event, Received, Send
+from refjs.core.types.units import Nanos
+from refjs.core.wire import encode
+from refjs.core.wire.client import ClientParser, MsgReceived
+from refjs.core.wire.operations import Connect, Operation, Publish, Subscribe
 
 _DELIVERY: Final = re.compile(rb"(\$JS\.ACK\.[^.]+\.[^.]+\.)(\d+)(\.\d+\.\d+\.\d+\.)(\d+)")
 

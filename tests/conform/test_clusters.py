@@ -30,10 +30,10 @@ from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.trace import TraceError
-from refjs.jetstream.api import api_service
+from refjs.core.jetstream.api import api_service
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from refjs.testing.peer import find_nats_server
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
 
 THREE: Final = Layout(servers={"n1": ("a",), "n2": ("a",), "n3": ("b",)})
 REFJS: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"

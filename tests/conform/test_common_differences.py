@@ -13,8 +13,8 @@ from refjs.conform.traces.normalize import drop_heartbeats_before_messages
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 
 
 def _consumer_info(floor: int, pending: int) -> Observations:

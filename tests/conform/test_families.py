@@ -14,7 +14,7 @@ from refjs.conform.families.streams.histories import de_bruijn_sequence
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request
-from refjs.types.profile import profile
+from refjs.core.types.profile import profile
 
 SAMPLE = 293
 """One case in this many is run, which gives several cases from each family."""

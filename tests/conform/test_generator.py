@@ -13,9 +13,6 @@ from typing import Final
 import pytest
 
 import refjs
-from refjs import api_json
-from refjs.api_json.cluster_requests import STEP_DOWN
-from refjs.api_json.fields import Record, Struct
 from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate_trace, random_trace
@@ -25,9 +22,12 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.compare import MEMBER, compare_observations, json_body_of, normalize_recording
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Restart, Step
-from refjs.jetstream.api import api_service
-from refjs.types.json_syntax import Json
-from refjs.types.profile import DEFAULT
+from refjs.core import api_json
+from refjs.core.api_json.cluster_requests import STEP_DOWN
+from refjs.core.api_json.fields import Record, Struct
+from refjs.core.jetstream.api import api_service
+from refjs.core.types.json_syntax import Json
+from refjs.core.types.profile import DEFAULT
 
 _NOT_FROM_CLIENTS: Final = re.compile(
     r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|ConsumerState|ConsumerBackup|SnapshotConsumer|Lost|^$"

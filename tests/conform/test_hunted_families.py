@@ -18,7 +18,7 @@ from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import normalized_refjs_replies
-from refjs.types.profile import DEFAULT
+from refjs.core.types.profile import DEFAULT
 
 SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
 """One case in this many is played on nats-server."""

@@ -22,7 +22,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
-from refjs.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.profile import DEFAULT, Profile, profile
 from tests.support.stream_scenario import Scenario
 
 

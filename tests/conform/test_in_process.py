@@ -16,7 +16,7 @@ from refjs.conform.inprocess import in_process
 from refjs.conform.link import Arrival, Link
 from refjs.conform.run import Verdict, run
 from refjs.conform.vector import build_vector_from_json
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 from tests.conform.helpers import complaints, skipped
 
 ENTRIES: Final = corpus.load_vectors()

@@ -20,7 +20,7 @@ _PROGRAM: Final = """
 import itertools, signal, sys
 from refjs.conform import families
 from refjs.conform.reports.generated import convert_cases_in_background
-from refjs.types.profile import DEFAULT
+from refjs.core.types.profile import DEFAULT
 
 for number in (signal.SIGINT, signal.SIGTERM):
     signal.signal(number, signal.default_int_handler)

@@ -34,7 +34,7 @@ from refjs.conform.scorecard import scorecard_of
 from refjs.conform.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.vector import Need, Operation
-from refjs.wire.client import MsgReceived
+from refjs.core.wire.client import MsgReceived
 from tests.conform.foreign import HARMFUL, Change, Disguised, in_messages, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.support.stream_scenario import Scenario

@@ -12,8 +12,8 @@ from refjs.conform import corpus
 from refjs.conform.check_server import link_factory, run_vectors
 from refjs.conform.releases import known_failure_baseline
 from refjs.conform.run import run
+from refjs.core.types.profile import DEFAULT
 from refjs.testing.peer import RealServer, RefjsServer
-from refjs.types.profile import DEFAULT
 from tests.conform.helpers import complaints, skipped
 from tests.released_server import followed
 

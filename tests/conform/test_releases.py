@@ -19,7 +19,7 @@ from refjs.conform.releases import (
     resolve_to_patch_release,
 )
 from refjs.conform.run import Verdict
-from refjs.types.profile import DEFAULT, RELEASES
+from refjs.core.types.profile import DEFAULT, RELEASES
 from tests.tools.releases import ranges
 
 

@@ -35,8 +35,8 @@ from refjs.conform.reports.steps import describe_steps_to_failure
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
+from refjs.core.types.profile import DEFAULT
 from refjs.testing import InProcessServer
-from refjs.types.profile import DEFAULT
 from tests.conform import evening_server
 from tests.conform.foreign import HARMFUL, HARMLESS, Proxy
 from tests.conform.helpers import disguised, failure_of

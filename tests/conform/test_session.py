@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 
 from refjs.conform.session import Session, Subscription
-from refjs.wire.client import PONG
+from refjs.core.wire.client import PONG
 
 
 def test_info_and_later_frames_are_parsed_from_one_read() -> None:

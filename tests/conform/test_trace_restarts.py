@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.traces.compare import compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Restart, Trace
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
-from refjs.types.units import SECOND, Nanos
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import SECOND, Nanos
 from tests.support.stream_scenario import Scenario
 
 HOUR = 3600 * SECOND

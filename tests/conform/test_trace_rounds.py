@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations
@@ -13,9 +12,10 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.replay import replay_and_find_mismatch, shifted_earlier
 from refjs.conform.traces.trace import Trace
-from refjs.engine.options import BrokerOptions
-from refjs.types.profile import DEFAULT, Profile, profile
-from refjs.types.units import MILLISECOND
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.units import MILLISECOND
 from tests.support.stream_scenario import PACE, Scenario
 
 FACTOR = 5

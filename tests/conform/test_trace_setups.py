@@ -27,7 +27,7 @@ from refjs.conform.traces.compare import Mismatch, json_body_of
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
 from refjs.conform.traces.trace import Trace, TraceError, restarts_of, setups_of
-from refjs.types.profile import DEFAULT
+from refjs.core.types.profile import DEFAULT
 
 SERVE: Final = f"{sys.executable} -m refjs serve"
 TWO: Final = Setup(accounts=(Account(name="A"), Account(name="B")))

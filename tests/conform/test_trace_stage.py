@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.broker.broker import Broker
 from refjs.conform.generator.clients import disconnect
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, random_trace
@@ -12,8 +11,9 @@ from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.stage import Stage
 from refjs.conform.traces.trace import Connect, Trace
-from refjs.engine.options import BrokerOptions
-from refjs.types.units import HOUR, MILLISECOND
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import HOUR, MILLISECOND
 from tests.support.stream_scenario import Scenario
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final, final
 
 import refjs
+from refjs.core.types.profile import DEFAULT
 from refjs.testing.peer import ServerProcess
-from refjs.types.profile import DEFAULT
 from tests.released_server import followed
 
 _ROOTS: Final = (Path(refjs.__file__).resolve().parent.parent, Path(__file__).resolve().parent.parent.parent)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from refjs.types import profile
+from refjs.core.types import profile
 
 if __name__ == "__main__":
     vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # This must precede the server's imports.

@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.api_json import delivery_requests, stream_config_request, stream_requests
-from refjs.api_json.consumer_requests import decode_consumer_create
-from refjs.api_json.fields import is_empty_request
-from refjs.errors.table import BAD_REQUEST, INVALID_JSON, NOT_EMPTY_REQUEST, ApiError
-from refjs.jetstream.consumers.pull_requests import refusal_of
+from refjs.core.api_json import delivery_requests, stream_config_request, stream_requests
+from refjs.core.api_json.consumer_requests import decode_consumer_create
+from refjs.core.api_json.fields import is_empty_request
+from refjs.core.errors.table import BAD_REQUEST, INVALID_JSON, NOT_EMPTY_REQUEST, ApiError
+from refjs.core.jetstream.consumers.pull_requests import refusal_of
+from refjs.core.types.config import ConsumerConfig, PriorityPolicy
+from refjs.core.types.profile import Profile
 from refjs.testing.peer import RealServer, distributed_nats_server
-from refjs.types.config import ConsumerConfig, PriorityPolicy
-from refjs.types.profile import Profile
 from tests.differential.api_bodies import FIELDS, PULLS, SYNTAX, TIMES
 from tests.released_server import followed
 from tests.support.requester import Json, Requester, error_of

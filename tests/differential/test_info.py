@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.claims.nkey import Role
+from refjs.core.account.claims.nkey import Role
 from refjs.testing.identities import Key
 from refjs.testing.peer import RealServer
 from tests.differential.following import FollowingServer

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from refjs.api_json import answers
-from refjs.api_json.answers import Page
-from refjs.api_json.consumer_requests import decode_consumer_create
-from refjs.api_json.stream_config_request import decode_stream_config
-from refjs.errors.table import (
+from refjs.core.api_json import answers
+from refjs.core.api_json.answers import Page
+from refjs.core.api_json.consumer_requests import decode_consumer_create
+from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.errors.table import (
     CONSUMER_NOT_FOUND,
     NO_MESSAGE_FOUND,
     SEQUENCE_NOT_FOUND,
@@ -20,10 +20,9 @@ from refjs.errors.table import (
     STREAM_WRONG_LAST_SEQUENCE,
     ApiError,
 )
-from refjs.testing.peer import RealServer
-from refjs.types.json_text import encode_int_map
-from refjs.types.message import StoredMessage
-from refjs.types.records import (
+from refjs.core.types.json_text import encode_int_map
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.records import (
     AccountInfo,
     AccountLimitsInfo,
     ConsumerInfo,
@@ -31,7 +30,8 @@ from refjs.types.records import (
     StreamInfo,
     StreamState,
 )
-from refjs.types.time_text import parse_time
+from refjs.core.types.time_text import parse_time
+from refjs.testing.peer import RealServer
 from tests.released_server import followed
 from tests.support.requester import Json, Requester
 

@@ -9,7 +9,14 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, Permissions, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.account.config import (
+    AccountConfig,
+    JetStreamLimits,
+    Permissions,
+    SecurityConfig,
+    SubjectRule,
+    UserConfig,
+)
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.testing.inprocess import InProcessServer

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
-from refjs.engine.options import BrokerOptions
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.options import BrokerOptions
 from refjs.testing.peer import RealServer
 from tests.differential.wire_lines import CASES, PING, QUIET, conversations
 from tests.support.raw_exchange import Answer, exchange

@@ -16,7 +16,8 @@ import pytest
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
-from refjs.account.claims.jwt import decode_base64url
+from refjs.core.account.claims.jwt import decode_base64url
+from refjs.core.types.units import SECOND
 from refjs.testing.identities import (
     JETSTREAM,
     UNLIMITED,
@@ -31,7 +32,6 @@ from refjs.testing.identities import (
     user_token,
 )
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from refjs.types.units import SECOND
 from tests.differential.accounts.operator_cases import shows
 from tests.differential.accounts.security_play import Real
 

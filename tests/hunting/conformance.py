@@ -31,7 +31,7 @@ from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
-from refjs.types.profile import DEFAULT
+from refjs.core.types.profile import DEFAULT
 from sim.bad_input import BadInputError
 from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from sim.mutants.runner import TIMEOUT, Result, Target

@@ -19,8 +19,8 @@ from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import Request, Restart, Step, Trace
-from refjs.types.units import SECOND
-from refjs.wire.client import MsgReceived
+from refjs.core.types.units import SECOND
+from refjs.core.wire.client import MsgReceived
 from tests.hunting.broken_rules import BROKEN
 
 _SERVE = "serve -js -a 127.0.0.1 -p {port} -sd {store}"

@@ -9,8 +9,8 @@ from typing import Final
 
 import pytest
 
+from refjs.core.wire import client as wire
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from refjs.wire import client as wire
 from tests.support.browser import browser
 from tests.support.toolchains import build_page, chromium
 

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import NullStore, Recovered
+from refjs.core.raft.node import Raft
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import ServerId
 from refjs.models.explorer import explore
 from refjs.models.raft_recovery import Recovery
 from refjs.models.raft_scopes import RECOVERIES
 from refjs.models.raft_server import Server
 from refjs.models.raft_small import RaftModel, Scope
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import NullStore, Recovered
-from refjs.raft.node import Raft
-from refjs.types.rng import Rng
-from refjs.types.units import ServerId
 
 NAMES = [ServerId(name) for name in "abc"]
 

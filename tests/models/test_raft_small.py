@@ -7,12 +7,12 @@ from typing import Final
 
 import pytest
 
+from refjs.core.raft.config import RaftRules
 from refjs.models.__main__ import main
 from refjs.models.drive import Drive
 from refjs.models.explorer import Exploration, explore
 from refjs.models.raft_scopes import LARGE_SCOPES, MUTANTS, SCOPES, Mutant
 from refjs.models.raft_small import PROPERTY_IDS, Description, RaftModel, Scope
-from refjs.raft.config import RaftRules
 from sim.mutants.patch import apply_mutants, load_patch_mutants
 
 # States, transitions and depth. A change means that the transition functions changed, so review it before updating.

@@ -1,4 +1,4 @@
-"""Strategies for stream configurations and publishes that apply to both the model and ``refjs.stream``."""
+"""Strategies for stream configurations and publishes that apply to both the model and ``refjs.core.stream``."""
 
 from __future__ import annotations
 

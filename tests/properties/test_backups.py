@@ -8,16 +8,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.consumer.entries import Acknowledge, Deliver
-from refjs.jetstream.backups.backup_content import BackupReader, BackupWriter
-from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec
-from refjs.replica.replica import Replica
-from refjs.storage.crc32c import crc32c
-from refjs.stream.entries import DeleteMessage, Publish
-from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.consumer.entries import Acknowledge, Deliver
+from refjs.core.jetstream.backups.backup_content import BackupReader, BackupWriter
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.crc32c import crc32c
+from refjs.core.stream.entries import DeleteMessage, Publish
+from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 
 CONFIG: Final = StreamConfig(name="S", subjects=[">"], duplicate_window=SECOND)
 CODEC: Final = GroupCodec()

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.stream.publish_headers import parse_publish_conditions
-from refjs.wire import headers
+from refjs.core.stream.publish_headers import parse_publish_conditions
+from refjs.core.wire import headers
 
 NAMES: Final = st.sampled_from(
     [b"Nats-Msg-Id", b"Nats-Msg-Idea", b"Nats-Msg-Id ", b" Nats-Msg-Id", b"Nats-Rollup", b"Nats-Expected-Stream", b"X"]

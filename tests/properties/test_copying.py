@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.stream.stream import Stream
-from refjs.types.message import StoredMessage
-from refjs.types.units import SECOND
-from refjs.wire import headers
+from refjs.core.stream.stream import Stream
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from tests.support.leafnode_net import Client, End, Net, Server
 
 ELSEWHERE: Final = {"api": "$JS.hub.API", "deliver": ""}

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from refjs.subject import interest
-from refjs.subject.grammar import has_no_empty_tokens, matches, patterns_overlap
-from refjs.subject.interest import Interest
+from refjs.core.subject import interest
+from refjs.core.subject.grammar import has_no_empty_tokens, matches, patterns_overlap
+from refjs.core.subject.interest import Interest
 from tests.properties.subjects import patterns, wild_literals
 
 items = st.integers(0, 3)

@@ -15,8 +15,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from refjs.consumer.entries import Requeue, Reset
-from refjs.replica.entries import (
+from refjs.core.consumer.entries import Requeue, Reset
+from refjs.core.replica.entries import (
     Adopt,
     DeleteConsumer,
     ForConsumer,
@@ -27,8 +27,8 @@ from refjs.replica.entries import (
     RemoveUnneeded,
     RestorePart,
 )
-from refjs.replica.replica import Replica
-from refjs.stream.entries import (
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import (
     Configure,
     Expire,
     Fire,
@@ -39,10 +39,10 @@ from refjs.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.types.config import StreamConfig
-from refjs.types.plain import decode_stream_config, encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.plain import decode_stream_config, encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from tests.properties.test_replica_determinism import CODEC, Send, entries, names, seqs, stream_configs
 from tests.support.released_refjs import check_out
 

@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import LATENCY, Client, cluster
 
 STEPS: Final = 150

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from refjs.consumer.priority_order import Overflow, Pinned, Prioritized
-from refjs.consumer.request_queue import PriorityOptions, PullRequest, RequestOrder, WaitQueue
+from refjs.core.consumer.priority_order import Overflow, Pinned, Prioritized
+from refjs.core.consumer.request_queue import PriorityOptions, PullRequest, RequestOrder, WaitQueue
 
 few = st.integers(0, 3)
 pytestmark = pytest.mark.req("CON-PRI-002", "CON-PRI-003", "CON-PRI-007", "CON-PRI-008", "CON-PRI-009")

@@ -11,14 +11,14 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.reference import ConsumerConfig, Delivery, JetStream, PullRequest
 from refjs.reference.config import PriorityPolicy
 from refjs.testing.virtual import VirtualServer
-from refjs.types.time_text import format_time
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
 from tests.support.wire_jetstream import delivery_of
 
 PIN_TIMEOUT: Final = 4 * SECOND

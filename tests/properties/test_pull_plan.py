@@ -10,9 +10,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
+from refjs.core.types.units import SECOND
 from refjs.models.pull_small import Asking, Pulls
 from refjs.reference.config import PriorityPolicy
-from refjs.types.units import SECOND
 
 
 class PullPlannerMachine(RuleBasedStateMachine):

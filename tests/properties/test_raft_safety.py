@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.raft.config import RaftRules
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND
+from refjs.core.raft.config import RaftRules
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND
 from tests.support.raft_disk_loss import DiskLossRun
 from tests.support.raft_net import Net
 from tests.support.raft_watch import Watch

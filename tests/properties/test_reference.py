@@ -9,12 +9,12 @@ from typing import Final
 
 import pytest
 
-from refjs.api_json.consumer_requests import CONSUMER_CONFIG
-from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, generate_trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import encode
+from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from refjs.reference import JetStream, StreamConfig
 from tests.search.reference import JUDGE, Comparison
 from tests.support.wire_jetstream import VirtualLink, WireJetStream

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from refjs.core.stream.cron import parse_cron, utc_offset
+from refjs.core.subject.transform import parse_transform
+from refjs.core.types import time_text
+from refjs.core.types.rng import Rng
 from refjs.reference import Transform, cron
 from refjs.reference import time_text as reference_text
-from refjs.stream.cron import parse_cron, utc_offset
-from refjs.subject.transform import parse_transform
-from refjs.types import time_text
-from refjs.types.rng import Rng
 
 _TIMES = st.integers(0, 4 * 10**18)
 _FUNCTIONS = (

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.consumer.entries import (
+from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
     AdvanceTime,
@@ -22,8 +22,8 @@ from refjs.consumer.entries import (
     Skip,
     Terminate,
 )
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.replica.entries import (
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.replica.entries import (
     CreateConsumer,
     DeleteConsumer,
     ForConsumer,
@@ -32,15 +32,15 @@ from refjs.replica.entries import (
     PublishBatch,
     Publishes,
 )
-from refjs.replica.replica import Replica
-from refjs.storage.codec import CorruptData
-from refjs.stream.copied import PassOver
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Fire, MarkerRules, Publish, Purge
-from refjs.types.config import AckPolicy, ConsumerConfig, Discard, Retention, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND, Nanos, Seq
-from refjs.wire import headers
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.codec import CorruptData
+from refjs.core.stream.copied import PassOver
+from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Fire, MarkerRules, Publish, Purge
+from refjs.core.types.config import AckPolicy, ConsumerConfig, Discard, Retention, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.wire import headers
 
 CODEC: Final = GroupCodec()
 names = st.sampled_from(["c", "d"])

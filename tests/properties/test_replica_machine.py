@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
 from refjs import reference
-from refjs.consumer.consumer import Applied, Consumer
-from refjs.consumer.entries import (
+from refjs.core.consumer.consumer import Applied, Consumer
+from refjs.core.consumer.entries import (
     Acknowledge,
     AdvanceTime,
     ConsumerEntry,
@@ -25,21 +25,21 @@ from refjs.consumer.entries import (
     Skip,
     Terminate,
 )
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, GroupEntry
+from refjs.core.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, PublishOutcomes
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.copied import Unexpected
+from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Purge, Skipped
+from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.models.reference_bridge import Reply, to_core_config, to_publish_entry, to_reference_reply
 from refjs.reference import retention
 from refjs.reference.config import Retention
 from refjs.reference.consumer import Consumer as ConsumerModel
 from refjs.reference.message import Message
-from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, GroupEntry
-from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, PublishOutcomes
-from refjs.replica.replica import Replica
-from refjs.stream.copied import Unexpected
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Purge, Skipped
-from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import MILLISECOND, SECOND
 from tests.properties.stream_offers import SUBJECTS
 
 T0: Final = 1_000 * SECOND

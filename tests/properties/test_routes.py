@@ -6,9 +6,9 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from refjs.account.account import Account
-from refjs.account.subscription import Subscription
-from refjs.subject.grammar import matches
+from refjs.core.account.account import Account
+from refjs.core.account.subscription import Subscription
+from refjs.core.subject.grammar import matches
 from tests.properties.subjects import patterns, wild_literals
 
 queues = st.sampled_from([b"", b"", b"q", b"r"])

@@ -7,10 +7,10 @@ from typing import Final
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.records import OVERHEAD
-from refjs.storage.segments import Segments
+from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.records import OVERHEAD
+from refjs.core.storage.segments import Segments
 
 AHEAD: Final = 4 << 10, 64 << 10
 """The minimum read sizes for a single lookup and for sequential reading."""

@@ -11,6 +11,20 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
 from refjs import reference
+from refjs.core.replica.entries import GroupCodec
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.codec import Reader, Writer, digest
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.stream import paging
+from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, Skipped, StreamEntry
+from refjs.core.stream.incremental import MissingSeqs
+from refjs.core.stream.search import count_matching_from, last_matching_message, next_matching_message
+from refjs.core.stream.snapshot import copy_stream, read_stream, write_stream
+from refjs.core.stream.stream import Stream
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.models.reference_bridge import (
     Reply,
     stream_fingerprint,
@@ -19,20 +33,6 @@ from refjs.models.reference_bridge import (
     to_reference_reply,
 )
 from refjs.reference import StreamConfig
-from refjs.replica.entries import GroupCodec
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.codec import Reader, Writer, digest
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.stream import paging
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, Skipped, StreamEntry
-from refjs.stream.incremental import MissingSeqs
-from refjs.stream.search import count_matching_from, last_matching_message, next_matching_message
-from refjs.stream.snapshot import copy_stream, read_stream, write_stream
-from refjs.stream.stream import Stream
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import MILLISECOND, SECOND
 from tests.properties.stream_offers import MSG_IDS, PATTERNS, offers, rules
 
 CREATED = 1_000 * SECOND

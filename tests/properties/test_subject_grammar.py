@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from refjs.subject.grammar import (
+from refjs.core.subject.grammar import (
     has_wildcards,
     is_subset,
     is_valid_config_subject,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from refjs.subject.grammar import matches
-from refjs.subject.index import SubjectTree
+from refjs.core.subject.grammar import matches
+from refjs.core.subject.index import SubjectTree
 from tests.properties.subjects import literals, patterns
 
 

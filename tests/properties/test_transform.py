@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.subject.grammar import matches
-from refjs.subject.transform import Transform, parse_transform
-from refjs.types.rng import Rng
+from refjs.core.subject.grammar import matches
+from refjs.core.subject.transform import Transform, parse_transform
+from refjs.core.types.rng import Rng
 from tests.properties.subjects import literals, patterns, wild_literals
 
 _PIECES = (b"{{", b"}}", b"left", b"(", b")", b"1", b",", b".", b"$", b">")

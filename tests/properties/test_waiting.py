@@ -7,9 +7,9 @@ from collections.abc import Callable
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from refjs.consumer.pending import PendingSet
-from refjs.consumer.request_queue import PullRequest, WaitQueue
-from refjs.engine.timers import Timer, Timers
+from refjs.core.consumer.pending import PendingSet
+from refjs.core.consumer.request_queue import PullRequest, WaitQueue
+from refjs.core.engine.timers import Timer, Timers
 
 SOON = 8
 times = st.integers(1, SOON)

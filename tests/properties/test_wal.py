@@ -11,12 +11,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.storage.codec import CorruptData
-from refjs.storage.disk import Disk, DiskError
-from refjs.storage.log import DurableLog
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.records import OVERHEAD, encode_record
-from refjs.storage.write_ahead_log import Recovery, Wal
+from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.disk import Disk, DiskError
+from refjs.core.storage.log import DurableLog
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.records import OVERHEAD, encode_record
+from refjs.core.storage.write_ahead_log import Recovery, Wal
 from tests.support.failing_disk import FailingDisk
 
 NAME: Final = "group/log"

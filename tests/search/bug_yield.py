@@ -31,7 +31,7 @@ from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
-from refjs.types.profile import RELEASES, profile
+from refjs.core.types.profile import RELEASES, profile
 from tests.released_server import build_nats_server
 from tests.tools.released_binaries import fetch
 

@@ -11,8 +11,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from refjs.api_json import consumer_requests
-from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.conform.generator import clients, streams
 from refjs.conform.generator.draft import Option
@@ -32,11 +30,13 @@ from refjs.conform.traces.trace import (
     Unsubscribe,
     Upload,
 )
+from refjs.core.api_json import consumer_requests
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG
+from refjs.core.types.units import MICROSECOND
+from refjs.core.wire.client import MsgReceived
 from refjs.reference import SECOND, ConsumerConfig, JetStream, PullRequest, Server, StreamConfig
 from refjs.reference.pubsub import FlowRequest, Subscription
 from refjs.reference.subjects import overlap
-from refjs.types.units import MICROSECOND
-from refjs.wire.client import MsgReceived
 from tests.search.judge import Judge, Verdict
 from tests.search.reference_account import CONSUMER_ENVELOPE, Account, Publish, Reply, read_ack_subject
 from tests.search.reference_expiry import CHECK_INTERVAL, PacedServer

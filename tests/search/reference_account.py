@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
+from refjs.core.types.time_text import parse_duration
 from refjs.reference import (
     ApiError,
     ConsumerConfig,
@@ -25,7 +26,6 @@ from refjs.reference import (
 from refjs.reference.fast_batch import Operation
 from refjs.reference.pubsub import FlowRequest
 from refjs.reference.subjects import matches, overlap
-from refjs.types.time_text import parse_duration
 from tests.search.reference_fields import (
     UnmodelledError,
     build_record,

@@ -13,7 +13,7 @@ from functools import cache
 from types import NoneType, UnionType
 from typing import Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
 
-from refjs.types.time_text import parse_time
+from refjs.core.types.time_text import parse_time
 
 _T = TypeVar("_T")
 

@@ -25,10 +25,10 @@ from refjs.conform.traces.play import await_pongs, play, send_step
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.replay import replay_and_find_mismatch
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace, encode
+from refjs.core.wire import client
 from refjs.reference import MILLISECOND, SECOND, Server
 from refjs.reference.inactivity import find_deadline
 from refjs.reference.push import PushQueue
-from refjs.wire import client
 from tests.search import reference
 from tests.search.judge import Judge, Verdict
 from tests.search.reference import Comparison, DifferenceError

@@ -13,6 +13,7 @@ from dataclasses import asdict
 from typing import Any, Final, TypeAlias
 
 from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
+from refjs.core.wire.client import MsgReceived
 from refjs.reference import ApiError, ConsumerConfig, JetStream, PubAck, StreamConfig
 from refjs.reference import consumer_validation as consumer_rules
 from refjs.reference import stream_validation as stream_rules
@@ -20,7 +21,6 @@ from refjs.reference.fast_batch import FastReply, FlowAck, Gap, Rejection
 from refjs.reference.message import Message
 from refjs.reference.reading import DirectReply
 from refjs.reference.time_text import format_time
-from refjs.wire.client import MsgReceived
 
 Fields: TypeAlias = Mapping[str, Any]
 

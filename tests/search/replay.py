@@ -18,11 +18,11 @@ from refjs.conform.inprocess import BrokerLink, new_broker
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import Trace
-from refjs.consumer.entries import Acknowledge, ExhaustDeliveries, Reconfigure, Reset, Terminate
 from refjs.control.core_state import list_stream_hosts
-from refjs.engine.events import Effect, Event
-from refjs.jetstream.backups import backup_content
-from refjs.replica.entries import (
+from refjs.core.consumer.entries import Acknowledge, ExhaustDeliveries, Reconfigure, Reset, Terminate
+from refjs.core.engine.events import Effect, Event
+from refjs.core.jetstream.backups import backup_content
+from refjs.core.replica.entries import (
     Adopt,
     CreateConsumer,
     DeleteConsumer,
@@ -32,20 +32,20 @@ from refjs.replica.entries import (
     PublishBatch,
     RestorePart,
 )
-from refjs.replica.metadata_entries import AssignStream
-from refjs.replica.stream_bodies import MARK_SIZE
-from refjs.replica.stream_log import StreamLog
-from refjs.storage.body_store import SEGMENT_SHIFT
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.records import FRAME_SIZE
-from refjs.stream.copied import PassOver
-from refjs.stream.entries import Expire, Fire, Publish, Purge
-from refjs.stream.stream import Stream
-from refjs.types.config import Retention, StreamConfig
-from refjs.types.message import StoredMessage
-from refjs.types.plain import decode_stream_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import Nanos, Seq
+from refjs.core.replica.metadata_entries import AssignStream
+from refjs.core.replica.stream_bodies import MARK_SIZE
+from refjs.core.replica.stream_log import StreamLog
+from refjs.core.storage.body_store import SEGMENT_SHIFT
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.records import FRAME_SIZE
+from refjs.core.stream.copied import PassOver
+from refjs.core.stream.entries import Expire, Fire, Publish, Purge
+from refjs.core.stream.stream import Stream
+from refjs.core.types.config import Retention, StreamConfig
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import Nanos, Seq
 from tests.search.judge import Judge, Verdict
 
 FIXED: Final = {**ANY_SERVER, Option.JETSTREAM: True, Option.FILE: True, Option.LONG: False, Option.LARGE: False}

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.conform.traces.trace import Trace, is_server_config_step
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.clients.cluster_scripts import adapt_trace_to_cluster, comparable_step_indexes
 from sim.clients.script_steps import select_steps, trace_as_dict
 from sim.histories.records import Mark, Marked, VectorPlayed

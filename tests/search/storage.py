@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.generator import clients, publishes, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, STREAMS
 from refjs.conform.traces.trace import Trace
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from tests.properties.storage.model.play import play, writes_of
 from tests.properties.storage.model.schedule import draw_schedule
 from tests.search.judge import Judge, Verdict

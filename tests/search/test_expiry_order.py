@@ -13,7 +13,7 @@ import pytest
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from tests.search.reference import JUDGE
 
 pytestmark = pytest.mark.req("STR-SDM-003", "STR-SDM-006", "STR-EXP-006")

@@ -12,9 +12,9 @@ from refjs.conform.generator.generate import generate_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import decode, encode, read
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.reference import Stream
 from refjs.reference.consumer import Consumer
-from refjs.types.units import MILLISECOND, SECOND
 from tests.search.reference import JUDGE, Comparison
 
 

@@ -14,7 +14,7 @@ import pytest
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from tests.search.reference import JUDGE
 
 _SECOND_REQUESTS: Final[list[dict[str, Json]]] = [

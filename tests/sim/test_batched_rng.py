@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.world.batched_rng import BatchedRng
 
 _MANY = 2_100

@@ -7,7 +7,7 @@ from functools import cache, partial
 
 import pytest
 
-from refjs.raft.config import RaftRules
+from refjs.core.raft.config import RaftRules
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.histories.records import AckConfirmed, Completed, Delivered, Mark, Marked

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.checkers.verdict import Kind
 from sim.clients.scripts import recorded_scripts
 from sim.clients.vector_client import vectors_expected_to_pass

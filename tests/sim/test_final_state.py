@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.cluster import final_state
 from sim.histories.history import History
 from sim.histories.records import Observed

@@ -7,12 +7,12 @@ from typing import Final
 
 import pytest
 
-from refjs.account.subscription import Subscription
-from refjs.broker.leafnodes import leafnode_link
-from refjs.broker.leafnodes.leafnode_link import LeafLink
-from refjs.cluster import codec
-from refjs.cluster.interest import ClusterInterest
-from refjs.engine.router import RouteTo
+from refjs.core.account.subscription import Subscription
+from refjs.core.broker.leafnodes import leafnode_link
+from refjs.core.broker.leafnodes.leafnode_link import LeafLink
+from refjs.core.cluster import codec
+from refjs.core.cluster.interest import ClusterInterest
+from refjs.core.engine.router import RouteTo
 from sim.checkers.verdict import Kind
 from sim.leafnodes.deliveries import DeliveryChecker, Subscriber
 from sim.plans.plan import Plan

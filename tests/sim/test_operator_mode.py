@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.broker.clients.claim_ledger import ClaimLedger
-from refjs.cluster.accounts.claim_sync import ClaimSync
+from refjs.core.broker.clients.claim_ledger import ClaimLedger
+from refjs.core.cluster.accounts.claim_sync import ClaimSync
 from sim.checkers.verdict import Verdict
 from sim.faults import Kill
 from sim.histories.records import AccountChangeSent, LoginTried

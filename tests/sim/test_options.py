@@ -13,9 +13,9 @@ from typing import Final, get_args, get_type_hints
 
 import pytest
 
-from refjs.types import config as types
-from refjs.types.config import ConsumerConfig, StreamConfig
-from refjs.types.rng import Rng
+from refjs.core.types import config as types
+from refjs.core.types.config import ConsumerConfig, StreamConfig
+from refjs.core.types.rng import Rng
 from sim.checkers.evidence import Evidence
 from sim.checkers.origins import mirror_and_source_origins
 from sim.histories.records import Listed, Observed
@@ -81,7 +81,7 @@ def accepted(action: Vary) -> Iterator[StreamConfig | ConsumerConfig | None]:
 
 @pytest.mark.long
 def test_every_field_and_enum_value_of_the_api_is_generated() -> None:
-    """A new field or enum value in ``refjs.types.config`` needs an entry in ``sim.scenarios.options``."""
+    """A new field or enum value in ``refjs.core.types.config`` needs an entry in ``sim.scenarios.options``."""
     generated = {name for action in varied() for config in accepted(action) for name in used(config)}
 
     assert {*declared(types.StreamConfig), *declared(types.ConsumerConfig)} - generated == ALWAYS_REJECTED

@@ -10,7 +10,7 @@ from typing import Literal
 import pytest
 
 from refjs.cli.main import main
-from refjs.raft.config import RaftRules
+from refjs.core.raft.config import RaftRules
 from sim import SCENARIOS
 from sim.analysis.divergence import first_divergence
 from sim.checkers.catalogue import PROPERTY_IDS

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 import pytest
 
-from refjs.types.guarantee import Guarantee
+from refjs.core.types.guarantee import Guarantee
 from sim.faults import Fault, Kill, PowerFailure, Reconfigure, StepDown
 from sim.plans.actions import Action, AddStream, Publish, appending
 from sim.plans.plan import BadPlanError, Plan, parse_plan

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from simpy.events import ProcessGenerator
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 from sim.world.processes import Environment
 from sim.world.world import World
 

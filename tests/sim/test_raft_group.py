@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.raft.config import RaftRules
+from refjs.core.raft.config import RaftRules
 from sim.checkers.verdict import Kind
 from sim.cluster.raft_group import RaftGroup
 from sim.scenarios.raft_group import raft_group

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 
-from refjs.cluster.events import NodeEvent, PeerLost, PeerReceived, PeersReceived, SyncsDone
-from refjs.cluster.messages import InterestRequest, PeerMessage
-from refjs.engine.events import ConnectionClosed, DiskSynced, Received
-from refjs.types.units import ConnId, ServerId
-from refjs.wire.operations import Operation
-from refjs.wire.parser import Parser
+from refjs.core.cluster.events import NodeEvent, PeerLost, PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.messages import InterestRequest, PeerMessage
+from refjs.core.engine.events import ConnectionClosed, DiskSynced, Received
+from refjs.core.types.units import ConnId, ServerId
+from refjs.core.wire.operations import Operation
+from refjs.core.wire.parser import Parser
 from sim.cluster.read_batching import pop_merged_event
 
 ONE, OTHER = ConnId(1), ConnId(2)

@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from refjs.replica.stream_log import StreamLog
-from refjs.stream import message_index, store
+from refjs.core.replica.stream_log import StreamLog
+from refjs.core.stream import message_index, store
 from sim import SCENARIOS, Plan, run
 from sim.cluster.small_sizes import small_sizes
 from sim.mutants.operators import generate_module_mutants
@@ -27,7 +27,9 @@ def test_small_sizes_patches_every_importer_and_is_undone() -> None:
 def test_small_sizes_reach_index_page_loading() -> None:
     """With small sizes, fifty messages cause index pages to be read back from disk, and no property is violated."""
     reading = [
-        each for each in generate_module_mutants("refjs.stream.message_index") if each.before == "page.is_loaded = True"
+        each
+        for each in generate_module_mutants("refjs.core.stream.message_index")
+        if each.before == "page.is_loaded = True"
     ]
     clients = AddStream(0, replicas=1), Publish(0, "p1", 50, 5), AddConsumer(1_000), Pull(1_000, "c1")
     probes, plan = Probes(reading), Plan(1, 10_000, (), clients, Setup(servers=1))

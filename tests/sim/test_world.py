@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.commands.plan_commands import read_plan_or_history
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Began, Mark, Outcome

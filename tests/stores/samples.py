@@ -14,16 +14,16 @@ from pathlib import Path
 from typing import Any, Final
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
-from refjs.engine.options import BrokerOptions
-from refjs.jetstream.streams.incremental import FEW
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.jetstream.streams.incremental import FEW
+from refjs.core.storage.cipher import Keyring, NoKeys
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.server.machine.encryption import AES, ConfiguredKeys
-from refjs.storage.cipher import Keyring, NoKeys
-from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import EPOCH, VirtualServer
-from refjs.types.units import SECOND, Nanos
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
 from tests.support.cluster_net import ClusterNet, cluster
 
 KINDS: Final = ("alone", "alone-encrypted", "cluster", "cluster-encrypted", "cluster-in-memory")

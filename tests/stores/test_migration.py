@@ -7,16 +7,16 @@ from typing import Any, Final, cast
 
 import pytest
 
-from refjs.cluster.group_bodies import open_raft_log_file
-from refjs.cluster.logs import META
-from refjs.engine.options import BrokerOptions
-from refjs.raft.durable_state import DiskStore, Recovered
-from refjs.storage.cipher import Keyring, WrongKey
-from refjs.storage.disk import Disk
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.store_format import FORMAT, MARKERS
+from refjs.core.cluster.group_bodies import open_raft_log_file
+from refjs.core.cluster.logs import META
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.raft.durable_state import DiskStore, Recovered
+from refjs.core.storage.cipher import Keyring, WrongKey
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.store_format import FORMAT, MARKERS
+from refjs.core.types.units import SECOND
 from refjs.testing.virtual import EPOCH, VirtualServer
-from refjs.types.units import SECOND
 from sim.checkers.online.replica_audit import copy_to_memory_disk
 from tests.stores.samples import keys_of, unpacked
 from tests.stores.test_samples import LATER, SAMPLES

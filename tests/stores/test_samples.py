@@ -18,11 +18,11 @@ from typing import Final
 
 import pytest
 
-from refjs.storage.store_format import FORMAT
+from refjs.core.storage.store_format import FORMAT
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from refjs.testing.virtual import EPOCH
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
-from refjs.wire import headers
 from tests.stores.samples import KINDS, Ask, api, joined, keys_of, lone, told, unpacked
 from tests.support.cluster_net import ClusterNet
 

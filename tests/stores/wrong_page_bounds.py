@@ -13,6 +13,7 @@ from pathlib import Path
 
 from refjs.types.units import SECOND
 from refjs.wire import client as wire
+
 from tests.stores.samples import api, joined, packed, told
 from tests.support.cluster_net import cluster
 

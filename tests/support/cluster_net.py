@@ -11,32 +11,32 @@ from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
-from refjs.account.config import SecurityConfig
-from refjs.account.external_services import ExternalServices
-from refjs.cluster.events import PeerFound, PeerReceived
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
 from refjs.conform.clusters.virtual import EPOCH, LATENCY, SYNC, VirtualCluster
-from refjs.engine.events import (
+from refjs.core.account.config import SecurityConfig
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.cluster.events import PeerFound, PeerReceived
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.engine.events import (
     ConnectionClosed,
     Received,
 )
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
-from refjs.raft.config import RaftRules
-from refjs.raft.state import Role
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.raft.config import RaftRules
+from refjs.core.raft.state import Role
+from refjs.core.storage.cipher import Keyring, NoKeys
+from refjs.core.storage.disk import Disk
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
+from refjs.core.wire.parser import Parser
 from refjs.server.machine.crypto import LibraryCrypto
-from refjs.storage.cipher import Keyring, NoKeys
-from refjs.storage.disk import Disk
-from refjs.stream.store import MessageStore
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ConnId, Nanos, ServerId
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived, PingReceived
-from refjs.wire.parser import Parser
 
 __all__ = ["EPOCH", "LATENCY", "NO_RESPONDERS", "SYNC", "Client", "ClusterNet", "Loses", "cluster", "stocked_cluster"]
 

@@ -6,16 +6,16 @@ from collections.abc import Callable, Iterator
 from copy import deepcopy
 from typing import Any, Final
 
-from refjs.cluster.group_bodies import open_group_bodies, open_raft_log_file
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import EntryKind
-from refjs.replica.entries import GroupCodec
-from refjs.replica.replica import Replica
-from refjs.storage.cipher import Keyring
-from refjs.storage.disk import Disk
-from refjs.types.config import StreamConfig
-from refjs.types.profile import DEFAULT
-from refjs.types.rng import Rng
+from refjs.core.cluster.group_bodies import open_group_bodies, open_raft_log_file
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import EntryKind
+from refjs.core.replica.entries import GroupCodec
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.cipher import Keyring
+from refjs.core.storage.disk import Disk
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.rng import Rng
 from sim.checkers.online.replica_audit import copy_to_memory_disk
 from sim.world.disk import Fate, SimDisk
 from sim.world.world import World

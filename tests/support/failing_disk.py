@@ -5,7 +5,7 @@ It can also hide files, as from a process without permission to read them.
 
 from __future__ import annotations
 
-from refjs.storage.disk import Disk, DiskError, NotAllowed, Unreadable
+from refjs.core.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 
 
 class FailingDisk:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import final
 
-from refjs.account.connection_kind import TlsState
+from refjs.core.account.connection_kind import TlsState
+from refjs.core.types.log_line import Level
 from refjs.server.layers.transport import Transport
-from refjs.types.log_line import Level
 
 
 @final

@@ -6,9 +6,9 @@ from collections import deque
 from dataclasses import replace
 from typing import Any
 
-from refjs.account.config import SecurityConfig
-from refjs.broker.broker import Broker
-from refjs.engine.events import (
+from refjs.core.account.config import SecurityConfig
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.events import (
     CloseConnection,
     ConnectionClosed,
     ConnectionOpened,
@@ -20,14 +20,14 @@ from refjs.engine.events import (
     Received,
     Send,
 )
-from refjs.engine.leaf_options import LeafOptions, LeafRemoteOptions
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
-from refjs.types.log_line import LogLine
-from refjs.types.units import SECOND, ConnId, Nanos
-from refjs.wire.leaf import InfoGiven, LeafParser
-from refjs.wire.leaf_info import parse_info
-from refjs.wire.parser import Parser
+from refjs.core.engine.leaf_options import LeafOptions, LeafRemoteOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.units import SECOND, ConnId, Nanos
+from refjs.core.wire.leaf import InfoGiven, LeafParser
+from refjs.core.wire.leaf_info import parse_info
+from refjs.core.wire.parser import Parser
 
 OF_LEAF_PORT = LeafOptions(host="hub", port=7422, urls=("hub:7422",))
 

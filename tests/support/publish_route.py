@@ -14,9 +14,9 @@ from types import FrameType
 from typing import Final, NamedTuple
 
 import refjs
-from refjs.cluster.events import NodeEffect, NodeEvent
+from refjs.core.cluster.events import NodeEffect, NodeEvent
+from refjs.core.types.units import MILLISECOND
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import MILLISECOND
 from tests.support.cluster_net import ClusterNet
 
 ROOT: Final = f"{Path(refjs.__file__).parent}/"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.node import Raft
-from refjs.storage.memory import MemoryDisk
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.node import Raft
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 from tests.support.raft_watch import Watch
 

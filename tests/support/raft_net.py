@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import Entry, EntryKind, Message, Peers
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.storage.memory import MemoryDisk
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, Nanos, ServerId
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import Entry, EntryKind, Message, Peers
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, Nanos, ServerId
 
 NAMES: Final = [ServerId(name) for name in "abcde"]
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from refjs.raft.messages import Entry
-from refjs.raft.state import Role
-from refjs.types.units import ServerId
+from refjs.core.raft.messages import Entry
+from refjs.core.raft.state import Role
+from refjs.core.types.units import ServerId
 from tests.support.raft_net import Net
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from hypothesis import strategies as st
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     SecurityConfig,
     ServiceExport,
@@ -15,7 +15,7 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.account.sharing_rules import find_import_export_errors
+from refjs.core.account.sharing_rules import find_import_export_errors
 
 NAMES = ("A", "B", "C")
 _PATTERNS = ("x", "x.y", "x.*", "x.>", "*.y", ">", "y.x", "*")

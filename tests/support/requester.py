@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final, Self, TypeAlias, final
 
-from refjs.wire import client as wire
+from refjs.core.wire import client as wire
 from tests.support.session import Session
 
 Json: TypeAlias = dict[str, "Json"] | list["Json"] | str | int | float | bool | None

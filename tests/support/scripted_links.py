@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from itertools import count
 
-from refjs.engine.events import ConnectionClosed, HubReached, LeafOpened, LeafReceived
-from refjs.engine.leaf_options import LeafRemoteOptions
-from refjs.types.units import MILLISECOND, ConnId
-from refjs.wire.leaf import LeafParser
-from refjs.wire.leaf_info import LeafInfo
+from refjs.core.engine.events import ConnectionClosed, HubReached, LeafOpened, LeafReceived
+from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.types.units import MILLISECOND, ConnId
+from refjs.core.wire.leaf import LeafParser
+from refjs.core.wire.leaf_info import LeafInfo
 from tests.support.cluster_net import ClusterNet
 
 _NUMBERS = count(1_000_000)

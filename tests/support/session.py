@@ -10,12 +10,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
-from refjs.account.claims.jwt import encode_base64url
+from refjs.core.account.claims.jwt import encode_base64url
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, ErrReceived, InfoReceived, MsgReceived, PingReceived, PongReceived
 from refjs.testing.identities import (
     Key,
 )
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, ErrReceived, InfoReceived, MsgReceived, PingReceived, PongReceived
 
 _PATIENCE: Final = 40.0
 _INBOXES: Final = itertools.count()

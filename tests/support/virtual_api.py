@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived
 
 
 def connect(server: VirtualServer) -> VirtualClient:

@@ -10,11 +10,11 @@ from typing import Any, Final
 from refjs.conform.clusters.actions import Action, Layout, Verb, Via
 from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.servers import Cores, Processes, Servers
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from refjs.reference import ApiError, PubAck
 from refjs.reference.cluster import ClusterInfo
 from refjs.testing.peer import find_nats_server
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
 
 Tags = Mapping[str, Sequence[str]]
 """The tags of the servers n1, n2 and so on."""

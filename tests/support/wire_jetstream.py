@@ -14,6 +14,9 @@ from collections.abc import Mapping
 from dataclasses import is_dataclass, replace
 from typing import Any, Final, get_args
 
+from refjs.core.types.time_text import format_time
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived, PongReceived, ServerEvent
 from refjs.reference import (
     SECOND,
     ApiError,
@@ -33,9 +36,6 @@ from refjs.reference.message import Message
 from refjs.reference.pubsub import FlowRequest, Heartbeat, Subscription
 from refjs.reference.reading import DirectReply
 from refjs.testing.virtual import VirtualServer
-from refjs.types.time_text import format_time
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived, PongReceived, ServerEvent
 
 SUBJECTS: Final = ("a", "a.>", "b", "b.>", "c", "c.>")
 """The subjects of a lone stream whose configuration has none."""

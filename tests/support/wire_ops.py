@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from refjs.wire.operations import (
+from refjs.core.wire.operations import (
     Connect,
     Ignored,
     Operation,

@@ -10,7 +10,7 @@ from types import FrameType
 from typing import Any, Final
 
 import refjs
-from refjs.storage import memory
+from refjs.core.storage import memory
 
 _PACKAGE: Final = str(Path(refjs.__file__).parent)
 

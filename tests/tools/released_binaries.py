@@ -10,8 +10,8 @@ import zipfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from refjs.core.types.profile import DEFAULT
 from refjs.testing.peer import built_nats_server
-from refjs.types.profile import DEFAULT
 
 
 def fetch(folder: Path, releases: Sequence[str]) -> dict[str, Path]:

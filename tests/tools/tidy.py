@@ -32,7 +32,7 @@ CORE_PACKAGES: Final = (
     "broker",
     "cluster",
 )
-_CORE_PREFIXES: Final = tuple(f"refjs.{package}." for package in CORE_PACKAGES)
+_CORE_PREFIXES: Final = tuple(f"refjs.core.{package}." for package in CORE_PACKAGES)
 FUNCTION_LINES_MAX: Final = 60
 FILE_LINES_MAX: Final = 800
 
@@ -71,7 +71,7 @@ class Source:
     @property
     def is_core(self) -> bool:
         """Whether the file belongs to the deterministic core."""
-        return any(self.name.startswith(f"refjs/{package}/") for package in CORE_PACKAGES)
+        return any(self.name.startswith(f"refjs/core/{package}/") for package in CORE_PACKAGES)
 
     def complaint(self, node: ast.AST, text: str) -> str:
         """Return ``text`` prefixed with the location of ``node``, in the form that editors understand."""

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from refjs.wire.connect import ConnectOptions, parse_connect
-from refjs.wire.info import ClientView, ServerInfo
-from refjs.wire.leaf_info import parse_leaf_connect
+from refjs.core.wire.connect import ConnectOptions, parse_connect
+from refjs.core.wire.info import ClientView, ServerInfo
+from refjs.core.wire.leaf_info import parse_leaf_connect
 
 
 @pytest.mark.req("PRO-CON-002")

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.wire import headers
+from refjs.core.wire import headers
 
 LINE = b"NATS/1.0\r\n"
 names = st.text("ABCdef-", min_size=1, max_size=6).map(str.encode)

@@ -24,8 +24,8 @@ from refjs.conform.clusters.views import (
 )
 from refjs.conform.differences import FieldDifference, diff_message_parts, exact_pattern
 from refjs.conform.matching import Json
-from refjs.types.profile import Profile
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.profile import Profile
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 PATIENCE: Final[Nanos] = 45 * SECOND
 """How long the cluster under test may take to show a view. It may need several elections, one after another."""

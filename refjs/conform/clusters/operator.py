@@ -16,10 +16,10 @@ from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.owned.setups import SYSTEM
 from refjs.conform.session import Session, Subscription
-from refjs.types.peer_id import peer_id
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client as wire
-from refjs.wire.client import MsgReceived, ProtocolError
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import MsgReceived, ProtocolError
 
 API: Final = "$JS.API."
 NO_RESPONDERS: Final = 503

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, final
 
-from refjs.cluster.logs import META
 from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import OWNER, Action, Verb
 from refjs.conform.clusters.servers import Cores
-from refjs.types.config import StreamConfig
+from refjs.core.cluster.logs import META
+from refjs.core.types.config import StreamConfig
 
 
 class StreamFacts(NamedTuple):

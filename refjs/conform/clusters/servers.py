@@ -13,11 +13,6 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.cluster.events import Retiring
-from refjs.cluster.logs import META
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
-from refjs.cluster.placement import Spread
 from refjs.conform.clusters.actions import OWNER, Layout
 from refjs.conform.clusters.virtual import VirtualCluster
 from refjs.conform.link import Arrival, SocketLink, TargetError, parse_url
@@ -25,14 +20,19 @@ from refjs.conform.matching import Json
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.owned.server import HOST
 from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_connect_fields, security_config_of
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced, ConnectionClosed, Received, Stopping
-from refjs.engine.options import BrokerOptions
+from refjs.core.cluster.events import Retiring
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.placement import Spread
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced, ConnectionClosed, Received, Stopping
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.profile import Profile
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
+from refjs.core.wire.parser import Parser
 from refjs.processes.ports import reserve_port
-from refjs.types.profile import Profile
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ConnId, Nanos, ServerId
-from refjs.wire.parser import Parser
 
 LEAF: Final = "leaf"
 """The name of the leaf node."""

@@ -16,8 +16,8 @@ from refjs.conform.clusters.operator import API, NO_RESPONDERS, Operator
 from refjs.conform.clusters.overview import Overview
 from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.matching import Json
-from refjs.types.peer_id import peer_id
-from refjs.types.units import Nanos
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import Nanos
 
 HEALTHZ: Final = "/healthz"
 JSZ: Final = "/jsz"

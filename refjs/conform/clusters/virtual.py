@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
 from typing import Final, Protocol, TypeAlias, assert_never
 
-from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
-from refjs.cluster.group import Group
-from refjs.cluster.logs import META
-from refjs.cluster.messages import PeerMessage
-from refjs.cluster.node import Node
-from refjs.engine.events import (
+from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import PeerMessage
+from refjs.core.cluster.node import Node
+from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
     ConnectionClosed,
@@ -22,9 +22,9 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.storage.memory import MemoryDisk
-from refjs.types.log_line import LogLine
-from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, ConnId, Nanos, ServerId
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, ConnId, Nanos, ServerId
 
 EPOCH: Final[Nanos] = 1_700_000_000 * SECOND
 LATENCY: Final[Nanos] = 500 * MICROSECOND

@@ -13,7 +13,7 @@ from refjs.conform.families import consumers, streams
 from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.families.streams import paging
 from refjs.conform.traces.builder import Case, Family
-from refjs.types.profile import DEFAULT, Profile
+from refjs.core.types.profile import DEFAULT, Profile
 
 FAMILIES: Final[tuple[Family, ...]] = (*streams.FAMILIES, *consumers.FAMILIES, paging.cases)
 """All families of test cases in execution order.

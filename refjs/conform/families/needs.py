@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.trace import Request, Step, Trace
-from refjs.types.profile import Profile
+from refjs.core.types.profile import Profile
 
 _LEVELS: Final[Mapping[str, int]] = {
     "allow_msg_ttl": 1,

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.api_json import consumer_requests, delivery_requests, fields
-from refjs.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.conform.generator import values
 from refjs.conform.generator.draft import Draft, notes_as_strings
 from refjs.conform.generator.publishes import publish
@@ -14,9 +12,11 @@ from refjs.conform.generator.values import HOUR, change_fields, draw_fields, dra
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.differences import UNSETTLED
-from refjs.jetstream.consumers.consumer_host import ConsumerHost
-from refjs.types.config import PriorityPolicy, Retention
-from refjs.types.units import MILLISECOND
+from refjs.core.api_json import consumer_requests, delivery_requests, fields
+from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG
+from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+from refjs.core.types.config import PriorityPolicy, Retention
+from refjs.core.types.units import MILLISECOND
 
 _ENABLED: Final = 0.13
 _NAMES: Final = ("C", "D", "E")

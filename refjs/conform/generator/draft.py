@@ -16,8 +16,8 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.types.profile import Profile
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.types.profile import Profile
 
 _T = TypeVar("_T")
 

@@ -10,7 +10,7 @@ from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.trace import Trace
-from refjs.types.profile import DEFAULT, Profile
+from refjs.core.types.profile import DEFAULT, Profile
 
 _LENGTHS: Final = (8, 14, 14, 22, 22, 34)
 _LONGER: Final = 3

@@ -16,8 +16,8 @@ from refjs.conform.clusters.servers import CLUSTER
 from refjs.conform.generator.faulty_requests import faulty_requests
 from refjs.conform.matching import Json
 from refjs.conform.traces.setup import Account, Import, Limits, Setup
-from refjs.types.config import Retention, StorageKind
-from refjs.types.units import SECOND
+from refjs.core.types.config import Retention, StorageKind
+from refjs.core.types.units import SECOND
 
 _T = TypeVar("_T")
 _Object: TypeAlias = dict[str, Json]

@@ -9,7 +9,7 @@ from refjs.conform.generator import values
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Request
-from refjs.subject.grammar import matches
+from refjs.core.subject.grammar import matches
 
 _PAYLOADS: Final = ("", "x", "x", "hello", "a longer message, of 36 characters..")
 _SIZES: Final = (600, 5_000, 20_000, 70_000)

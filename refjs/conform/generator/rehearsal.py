@@ -10,9 +10,9 @@ from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import PREFIX, LocalServer
 from refjs.conform.traces.setup import password_connect_fields
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.types.profile import Profile
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.types.profile import Profile
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 _NAME: Final = "0"
 _GLOBAL_ACCOUNT: Final = "$G"

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.api_json import backup, cluster_requests, fields, stream_requests
-from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.generator import values
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.values import change_fields, draw_fields, draw_value
@@ -13,7 +11,9 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.differences import UNSETTLED
 from refjs.conform.traces.trace import ARCHIVE, Upload
-from refjs.types.config import Retention
+from refjs.core.api_json import backup, cluster_requests, fields, stream_requests
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG
+from refjs.core.types.config import Retention
 
 IMPORTED_SERVICES: Final = "imported services"
 COPY: Final = "%C"

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from refjs.api_json import fields
-from refjs.api_json.fields import Kind, Struct
 from refjs.conform.families.needs import api_level_of_field_or_header
 from refjs.conform.generator.draft import Draft, Option, notes_as_strings
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK
-from refjs.subject.grammar import matches
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.api_json import fields
+from refjs.core.api_json.fields import Kind, Struct
+from refjs.core.subject.grammar import matches
+from refjs.core.types.units import MILLISECOND, SECOND
 
 HOUR: Final = 3600 * SECOND
 LONG_AGO: Final = "2020-01-01T00:00:00Z"

@@ -32,7 +32,7 @@ from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
 from refjs.conform.reports import failures
 from refjs.conform.reports.identity import symptom_of
-from refjs.types.profile import Profile, profile
+from refjs.core.types.profile import Profile, profile
 
 _SHRINK_TRIES: Final = 6
 """The number of shorter traces to try for one finding. Each takes about a minute."""

@@ -30,8 +30,8 @@ from refjs.conform.traces.run import Finding, refjs_replies_or_error
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import scale_trace_times
 from refjs.conform.traces.trace import Request, Restart, Trace, restarts_of, setups_of
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 STRETCHED: Final = (3, 5, 8)
 """The factors by which a trace's delays are multiplied at the playback speeds ``FAST``, ``SLOWER`` and ``SLOWEST``."""

@@ -53,7 +53,7 @@ from refjs.conform.run import Outcome, Report
 from refjs.conform.selection import Selection
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 _SPAWN: Final = get_context("spawn")
 _LEAST: Final = 5.0

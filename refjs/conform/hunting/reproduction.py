@@ -38,8 +38,8 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import Finding
+from refjs.core.types.profile import profile
 from refjs.terminal import escape_control_chars
-from refjs.types.profile import profile
 
 UNREACHABLE: Final = 3
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"

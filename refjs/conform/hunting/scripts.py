@@ -18,7 +18,7 @@ from refjs.conform.traces.builder import Case, has_message_or_id_expiry, has_pau
 from refjs.conform.traces.compare import Observations, normalize_recording
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Restart, Trace, has_restarts, restarts_of, setups_of
-from refjs.types.profile import DEFAULT, Profile
+from refjs.core.types.profile import DEFAULT, Profile
 
 BATCH: Final = 100
 """The number of consecutive traces with restarts that can share their restarts."""

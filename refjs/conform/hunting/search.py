@@ -29,7 +29,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, setups_of
-from refjs.types.profile import profile
+from refjs.core.types.profile import profile
 
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""

@@ -27,7 +27,7 @@ from refjs.conform.hunting.symptoms import (
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 _SHRINKING: Final = 8
 """The maximum number of traces to minimise concurrently. One minimised trace often explains other differences."""

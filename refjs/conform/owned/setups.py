@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from refjs.account.claims.nkey import Role, encode_public_key
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
@@ -19,6 +18,7 @@ from refjs.conform.owned.server import OwnedServer
 from refjs.conform.traces.play import play
 from refjs.conform.traces.setup import PASSWORD, Account, Limits, Setup, User, password_connect_fields
 from refjs.conform.traces.trace import Restart, Trace
+from refjs.core.account.claims.nkey import Role, encode_public_key
 
 if TYPE_CHECKING:
     from nacl.signing import SigningKey

@@ -39,8 +39,8 @@ from refjs.conform.traces.trace import (
     Unsubscribe,
     setups_of,
 )
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.units import MILLISECOND
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import MILLISECOND
 
 Object: TypeAlias = dict[str, Json]
 

@@ -13,8 +13,8 @@ from refjs.conform.link import Arrival, Link
 from refjs.conform.matching import Json
 from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.vector import Need, Operation
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.units import Nanos
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import Nanos
 
 SAMPLE: Final = "REFJS001"
 """The fixed name prefix that replaces the ``{{u}}`` variable in the reproduction scripts of a report."""

@@ -28,7 +28,7 @@ from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.run import Report
 from refjs.conform.traces.builder import Case
-from refjs.types.profile import RELEASES
+from refjs.core.types.profile import RELEASES
 
 SAME_ID: Final = "same rule or settings, and same symptom"
 SAME_RULE: Final = "same rule and symptom"

@@ -24,8 +24,8 @@ from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_script
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.terminal import print_findings
+from refjs.core.types.profile import DEFAULT, profile
 from refjs.terminal import Progress, escape_control_chars
-from refjs.types.profile import DEFAULT, profile
 
 _STRICT_HELP: Final = "also fail for differences that no official client acts on, such as the wording of an error"
 

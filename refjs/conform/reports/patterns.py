@@ -17,7 +17,7 @@ from refjs.conform.inprocess import EPOCH
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import NOISE
 from refjs.conform.traces.player import Recording
-from refjs.wire.client import MsgReceived
+from refjs.core.wire.client import MsgReceived
 
 Object: TypeAlias = dict[str, Json]
 

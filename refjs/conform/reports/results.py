@@ -9,7 +9,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.internal_error import InternalError
 from refjs.conform.releases import reference_release_for
 from refjs.conform.run import Report
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 
 @final

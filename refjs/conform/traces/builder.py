@@ -11,7 +11,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 
 Object: TypeAlias = dict[str, Json]
 

@@ -23,10 +23,10 @@ from refjs.conform.frames import decode_utf8_lossless
 from refjs.conform.matching import Json
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import MARK
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.time_text import TimeTextError, parse_time
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire.client import MsgReceived
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.time_text import TimeTextError, parse_time
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z")
 _MIDNIGHT: Final = "T00:00:00Z"

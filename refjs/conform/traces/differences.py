@@ -19,7 +19,7 @@ from refjs.conform.traces.compare import (
     serialize_without_times,
 )
 from refjs.conform.traces.trace import Request, Trace
-from refjs.types.profile import Profile
+from refjs.core.types.profile import Profile
 
 UNSETTLED: Final = "unsettled"
 """The name prefix that marks a request whose response may show a consumer, mirror or source before it has caught up.

@@ -16,7 +16,7 @@ from refjs.conform.traces.compare import ANY_TIME, Observations, has_expected_me
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.stage import Performer
 from refjs.conform.traces.trace import REST, Request, Trace
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 _GAP_MAX: Final = SECOND
 _POLL: Final = 8 * MILLISECOND

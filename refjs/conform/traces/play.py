@@ -16,8 +16,8 @@ from refjs.conform.traces.trace import (
     Restart,
     Trace,
 )
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire.client import (
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import (
     ProtocolError,
 )
 

@@ -30,11 +30,11 @@ from refjs.conform.traces.trace import (
     Upload,
     has_restarts,
 )
-from refjs.lazy_dataclass import dataclass
-from refjs.types.time_text import format_time
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client, headers
-from refjs.wire.client import (
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client, headers
+from refjs.core.wire.client import (
     ClientParser,
     ErrReceived,
     InfoReceived,

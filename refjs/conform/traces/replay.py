@@ -21,8 +21,8 @@ from refjs.conform.traces.player import Recording
 from refjs.conform.traces.recovery import after_conversion, corrected, has_encryption_change
 from refjs.conform.traces.run import TOLERANCE, Finding, refjs_replies_or_error, with_jitter
 from refjs.conform.traces.trace import Restart, Step, Trace
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.units import MILLISECOND
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import MILLISECOND
 
 _SHIFTS: Final = 4
 _EARLY: Final = 4

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
-from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
@@ -16,10 +15,11 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.setup import Setup, jetstream_server_limits, security_config_of
 from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
-from refjs.types.profile import DEFAULT, Profile
-from refjs.types.units import MILLISECOND, Nanos
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import MILLISECOND, Nanos
 
 TOLERANCE: Final = 120
 """The maximum allowed difference, in ms, between the times of the same event on two servers."""

@@ -12,8 +12,8 @@ from typing import Final, Literal, final
 import msgspec
 from msgspec.structs import asdict, replace
 
-from refjs.account import config
-from refjs.engine.server_quota import JetStreamBounds
+from refjs.core.account import config
+from refjs.core.engine.server_quota import JetStreamBounds
 
 PASSWORD: Final = "oracle"  # noqa: S105 (for temporary users of a temporary server on the loopback interface)
 _MARK: Final = "%"

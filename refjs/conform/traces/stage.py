@@ -10,8 +10,8 @@ from typing import Final, Protocol, final
 from refjs.conform.link import Link, TargetError
 from refjs.conform.traces.play import close_player_connections, receive_for_players, send_step
 from refjs.conform.traces.player import Player, Recording
-from refjs.lazy_dataclass import dataclass
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 _POLL: Final = 8 * MILLISECOND
 """The interval at which every trace is polled, so that a trace with no incoming data can detect its timeout."""

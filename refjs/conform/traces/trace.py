@@ -26,7 +26,7 @@ import msgspec
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.setup import Setup
-from refjs.types.saved_text import as_utf8
+from refjs.core.types.saved_text import as_utf8
 
 MARK: Final = "%"
 """The placeholder for a trace's unique name prefix."""

@@ -6,7 +6,8 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from refjs.account.config import SecurityConfig, UserConfig
+from refjs.core.account.config import SecurityConfig, UserConfig
+from refjs.core.types.quoting import go_quote
 from refjs.server.commands.flags import Values
 from refjs.server.conf.values import ConfigError, Value
 from refjs.server.layers import tls
@@ -14,7 +15,6 @@ from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsCon
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
 from refjs.server.settings import top, unsupported
 from refjs.server.settings.urls import parse_url, redact_url
-from refjs.types.quoting import go_quote
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
 _NO_KEY: Final = "TLS Server private key must be present and valid"

@@ -19,6 +19,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.types.log_line import Level
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
 from refjs.server.conf.values import ConfigError
@@ -31,8 +33,6 @@ from refjs.server.machine.loop import run_loop
 from refjs.server.options import ServerOptions
 from refjs.server.server import Server
 from refjs.server.settings.check import check
-from refjs.storage.body_store import LostBodyError
-from refjs.types.log_line import Level
 
 CLEAN: Final = 0
 CANNOT_START: Final = 1

@@ -12,10 +12,10 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple, final
 
+from refjs.core.types.saved_text import detect_encoding
 from refjs.server.conf.lexer import tokenize
 from refjs.server.conf.tokens import Kind, Token
 from refjs.server.conf.values import ConfigError, Content, Date, Location, Value
-from refjs.types.saved_text import detect_encoding
 
 _SUFFIXES: Final = "kmgtpe"
 _DIGITS: Final = re.compile("[0-9]+")

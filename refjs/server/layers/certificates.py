@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.oid import NameOID
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 
 _NAMES: Final = {
     NameOID.SERIAL_NUMBER: "SERIALNUMBER",

@@ -12,7 +12,7 @@ import contextlib
 import ssl
 from typing import Final, final
 
-from refjs.account.connection_kind import TlsState
+from refjs.core.account.connection_kind import TlsState
 from refjs.server.layers.tls import describe, failure_text
 from refjs.server.layers.transport import Layer, Upper
 

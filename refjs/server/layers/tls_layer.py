@@ -15,10 +15,10 @@ from collections.abc import Callable
 from enum import Enum, unique
 from typing import Final, final
 
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
 from refjs.server.layers import certificates, tls
 from refjs.server.layers.transport import Layer, Upper
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
 
 _HANDSHAKE_RECORD: Final = 0x16
 _READ_SIZE: Final = 1 << 18

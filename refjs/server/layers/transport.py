@@ -13,8 +13,8 @@ import asyncio
 from abc import abstractmethod
 from typing import Protocol, TypeVar, runtime_checkable
 
-from refjs.account.connection_kind import TlsState
-from refjs.types.log_line import Level
+from refjs.core.account.connection_kind import TlsState
+from refjs.core.types.log_line import Level
 
 _T = TypeVar("_T")
 

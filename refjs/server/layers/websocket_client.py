@@ -22,9 +22,9 @@ from wsproto.events import (
 from wsproto.extensions import Extension, PerMessageDeflate
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
-from refjs.account.connection_kind import TlsState
+from refjs.core.account.connection_kind import TlsState
+from refjs.core.types.log_line import Level
 from refjs.server.layers.transport import Layer, Transport, Upper
-from refjs.types.log_line import Level
 
 _PATH: Final = "/leafnode"
 

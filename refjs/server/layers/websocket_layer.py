@@ -13,7 +13,9 @@ from typing import Final, Protocol, assert_never, final
 
 import h11
 
-from refjs.account.connection_kind import Cookies, TlsState
+from refjs.core.account.connection_kind import Cookies, TlsState
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
 from refjs.server.layers.http_requests import TOO_LARGE, RequestReader
 from refjs.server.layers.transport import Layer, Transport, Upper
 from refjs.server.layers.websocket_frames import Frames
@@ -27,8 +29,6 @@ from refjs.server.layers.websocket_upgrade import (
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.options import WebSocketConfig
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
 
 _TLS_FAILED: Final = "TLS handshake error: "
 _NO_HOST: Final = "Missing mandatory Host: header"

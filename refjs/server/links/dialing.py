@@ -9,8 +9,8 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, TypeVar
 
+from refjs.core.types.quoting import go_quote
 from refjs.server.layers.tls import failure_text
-from refjs.types.quoting import go_quote
 
 _T = TypeVar("_T")
 _NAME_MISMATCH: Final = (62, 64)

@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import Callable
 from typing import final
 
-from refjs.account.connection_kind import ConnectionKind, TlsState
-from refjs.engine.events import HubReached, LeafOpened, LeafReceived, TlsEstablished
-from refjs.engine.leaf_options import LeafRemoteOptions
+from refjs.core.account.connection_kind import ConnectionKind, TlsState
+from refjs.core.engine.events import HubReached, LeafOpened, LeafReceived, TlsEstablished
+from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.types.units import Nanos
+from refjs.core.wire.leaf import InfoGiven, LeafOperation, LeafParser
+from refjs.core.wire.leaf_info import LeafInfo, parse_info
 from refjs.server.connection import Host, SocketConnection
-from refjs.types.units import Nanos
-from refjs.wire.leaf import InfoGiven, LeafOperation, LeafParser
-from refjs.wire.leaf_info import LeafInfo, parse_info
 
 
 @final

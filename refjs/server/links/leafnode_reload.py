@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from refjs.account.config import GLOBAL
+from refjs.core.account.config import GLOBAL
+from refjs.core.types.time_text import format_duration
 from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.server.settings.urls import redact_url
-from refjs.types.time_text import format_duration
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
 

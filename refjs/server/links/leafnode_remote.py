@@ -14,10 +14,14 @@ from typing import Final, final
 
 from nacl.signing import SigningKey
 
-from refjs.account.claims.nkey import NkeyError, Role, decode_seed, encode_public_key
-from refjs.account.config import GLOBAL
-from refjs.engine.cluster_state import RemoteView
-from refjs.engine.leaf_options import LeafRemoteOptions
+from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, encode_public_key
+from refjs.core.account.config import GLOBAL
+from refjs.core.engine.cluster_state import RemoteView
+from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.types.log_line import Level
+from refjs.core.types.saved_text import as_utf8
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire.leaf_info import LeafInfo
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers import websocket_client
 from refjs.server.layers.tls import TlsConfigError, client_context
@@ -29,10 +33,6 @@ from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
-from refjs.types.log_line import Level
-from refjs.types.saved_text import as_utf8
-from refjs.types.units import SECOND, Nanos
-from refjs.wire.leaf_info import LeafInfo
 
 _PASSWORD: Final = re.compile(r"//([^:/@]*):[^@]*@")
 _WEB: Final = {"ws": 80, "wss": 443}

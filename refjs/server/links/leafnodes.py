@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
-from refjs.account.config import GLOBAL, AccountConfig, SecurityConfig, UserConfig
-from refjs.engine.cluster_state import RemoteView
-from refjs.engine.leaf_options import LeafOptions
+from refjs.core.account.config import GLOBAL, AccountConfig, SecurityConfig, UserConfig
+from refjs.core.engine.cluster_state import RemoteView
+from refjs.core.engine.leaf_options import LeafOptions
+from refjs.core.types.log_line import Level
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers import tls, tls_layer
 from refjs.server.links import leafnode_connection, leafnode_remote
@@ -16,7 +17,6 @@ from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addre
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import LeafConfig, LeafUser, ServerOptions
-from refjs.types.log_line import Level
 
 _LOCAL: Final = ("127.", "[::1]")
 UNCOMPRESSED: Final = ("", "off", "disabled", "accept")

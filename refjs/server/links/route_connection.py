@@ -9,10 +9,10 @@ from abc import abstractmethod
 from contextlib import suppress
 from typing import Final, Protocol, assert_never, final
 
-from refjs.account.connection_kind import TlsState
-from refjs.cluster import frames
-from refjs.cluster.codec import describe_misaddressed_message, restore_sender
-from refjs.cluster.frames import (
+from refjs.core.account.connection_kind import TlsState
+from refjs.core.cluster import frames
+from refjs.core.cluster.codec import describe_misaddressed_message, restore_sender
+from refjs.core.cluster.frames import (
     Answered,
     Greeted,
     HelloUpdate,
@@ -26,12 +26,12 @@ from refjs.cluster.frames import (
     RouteViolation,
     Welcomed,
 )
-from refjs.cluster.hello import Hello
-from refjs.cluster.messages import PeerMessage
-from refjs.engine.cluster_state import RouteView
+from refjs.core.cluster.hello import Hello
+from refjs.core.cluster.messages import PeerMessage
+from refjs.core.engine.cluster_state import RouteView
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import Nanos
 from refjs.server.connection import Host, SocketConnection
-from refjs.types.log_line import Level
-from refjs.types.units import Nanos
 
 DUPLICATE: Final = "Duplicate Route"
 _CONGESTED_BYTES: Final = (3, 4)

@@ -7,8 +7,10 @@ import random
 from dataclasses import replace
 from typing import Final, Protocol, final
 
-from refjs.cluster.frames import encode_handshake_error
-from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
+from refjs.core.cluster.frames import encode_handshake_error
+from refjs.core.cluster.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
 from refjs.server.links.dialing import candidate_tls_server_names, describe_dial_failure, try_each_tls_name
@@ -17,8 +19,6 @@ from refjs.server.listen import at
 from refjs.server.options import ClusterConfig, TlsConfig
 from refjs.server.ports import DEFAULT_ROUTE_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND, Nanos
 
 _CONNECT_SECONDS: Final = 2.0
 _GREETING_SECONDS: Final = 2.0

@@ -13,14 +13,16 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol, final
 
-from refjs.broker.clients.static_users import is_bcrypt_hash
-from refjs.cluster import frames
-from refjs.cluster.bootstrap import Bootstrap
-from refjs.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived
-from refjs.cluster.hello import Hello, duplicate_name_error, incompatibility_reason
-from refjs.cluster.messages import PeerMessage
-from refjs.engine.cluster_state import RouteView
-from refjs.engine.events import Effect, Event
+from refjs.core.broker.clients.static_users import is_bcrypt_hash
+from refjs.core.cluster import frames
+from refjs.core.cluster.bootstrap import Bootstrap
+from refjs.core.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived
+from refjs.core.cluster.hello import Hello, duplicate_name_error, incompatibility_reason
+from refjs.core.cluster.messages import PeerMessage
+from refjs.core.engine.cluster_state import RouteView
+from refjs.core.engine.events import Effect, Event
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.server.connection import SocketConnection
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers.listener_tls import load_tls_settings
@@ -42,8 +44,6 @@ from refjs.server.listen import (
 from refjs.server.log.protocol_trace import Tracer
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ClusterConfig, Limits
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND, ConnId, Nanos, ServerId
 
 _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2

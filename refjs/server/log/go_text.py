@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 
 
 def go_bool(value: bool) -> str:  # noqa: FBT001 - a value, not a mode

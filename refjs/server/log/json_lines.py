@@ -16,9 +16,9 @@ import json
 import re
 from typing import Final
 
-from refjs.types.json_members import Members
-from refjs.types.log_line import Level
-from refjs.types.units import Nanos
+from refjs.core.types.json_members import Members
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import Nanos
 
 _LEVELS: Final = {
     Level.TRACE: "trace",

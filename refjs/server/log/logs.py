@@ -10,9 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, TextIO, final
 
+from refjs.core.types.log_line import Level
+from refjs.core.types.quoting import escape_unprintable
 from refjs.server.log.json_lines import json_line
-from refjs.types.log_line import Level
-from refjs.types.quoting import escape_unprintable
 
 _MODE: Final = 0o640
 _MICROSECONDS: Final = 1_000_000

@@ -6,13 +6,12 @@ import json
 import re
 from typing import Final, assert_never, final
 
-from refjs.server.log.logs import Log
-from refjs.types.log_line import Level
-from refjs.types.message import Message
-from refjs.types.quoting import go_quote
-from refjs.wire import leaf
-from refjs.wire.leaf import ErrorGiven, InfoGiven, InterestBegan, InterestEnded, LeafMessage, LeafOperation
-from refjs.wire.operations import (
+from refjs.core.types.log_line import Level
+from refjs.core.types.message import Message
+from refjs.core.types.quoting import go_quote
+from refjs.core.wire import leaf
+from refjs.core.wire.leaf import ErrorGiven, InfoGiven, InterestBegan, InterestEnded, LeafMessage, LeafOperation
+from refjs.core.wire.operations import (
     Connect,
     Ignored,
     Operation,
@@ -22,6 +21,7 @@ from refjs.wire.operations import (
     Unsubscribe,
     Violation,
 )
+from refjs.server.log.logs import Log
 
 _CRLF: Final = b"\r\n"
 _MORE: Final = b"..."

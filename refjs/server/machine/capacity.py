@@ -10,9 +10,9 @@ import os
 from pathlib import Path
 from typing import Final, final
 
-from refjs.account.config import NO_LIMIT
-from refjs.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
-from refjs.lazy_dataclass import dataclass
+from refjs.core.account.config import NO_LIMIT
+from refjs.core.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
+from refjs.core.lazy_dataclass import dataclass
 from refjs.server.options import JetStreamConfig
 
 _DEFAULT_MEMORY: Final = 256 << 20

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.types.units import Nanos
+from refjs.core.types.units import Nanos
 
 SLEW_PERCENT: Final = 90
 """The clock's speed, as a percentage of real time, after the system clock has been set back."""

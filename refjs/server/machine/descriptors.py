@@ -6,8 +6,8 @@ import asyncio
 from contextlib import suppress
 from typing import Final, final
 
+from refjs.core.types.log_line import Level
 from refjs.server.log.logs import Log
-from refjs.types.log_line import Level
 
 _NO_ROOM: Final = "Temporary Client Accept Error(accept tcp: too many open files), connection closed"
 _UNLIMITED: Final = 1 << 30

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
-from refjs.storage.cipher import Cipher, WrongKey
+from refjs.core.storage.cipher import Cipher, WrongKey
 
 AES: Final = "aes"
 CHACHA: Final = "chacha"

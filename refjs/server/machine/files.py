@@ -16,6 +16,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, TypeVar, final
 
+from refjs.core.storage.disk import DiskError, NotAllowed
 from refjs.server.machine.space import free_and_total_disk_bytes
 from refjs.server.machine.syncs import (
     DIRECTORY_MODE,
@@ -30,7 +31,6 @@ from refjs.server.machine.syncs import (
     temp_file_for_replacement,
     write_all,
 )
-from refjs.storage.disk import DiskError, NotAllowed
 
 _OPEN_FILES_MAX: Final = 128
 _PATHS_MAX: Final = 1024
@@ -73,7 +73,7 @@ def _unfinished_syncs(syncs: dict[K, PendingSync]) -> dict[K, PendingSync]:
 
 @final
 class FileDisk:
-    """A ``refjs.storage.disk.Disk`` backed by the directory ``root``.
+    """A ``refjs.core.storage.disk.Disk`` backed by the directory ``root``.
 
     The constructor creates and locks the directory, and ``close`` releases the lock. With ``sync_always``, appended
     data is durable when ``append`` returns (CFG-JS-002).

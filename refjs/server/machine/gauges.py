@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final, final
 
 import refjs
-from refjs.engine.cluster_state import RemoteView, RouteView
-from refjs.engine.process_info import ProcessFigures, ServerFacts
-from refjs.types.units import ConnId
+from refjs.core.engine.cluster_state import RemoteView, RouteView
+from refjs.core.engine.process_info import ProcessFigures, ServerFacts
+from refjs.core.types.units import ConnId
 
 _STATM: Final = Path("/proc/self/statm")
 _SAMPLE_SECONDS: Final = 1.0

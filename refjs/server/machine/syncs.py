@@ -18,7 +18,7 @@ from pathlib import Path
 from threading import Lock
 from typing import BinaryIO, Final, final
 
-from refjs.storage.disk import DiskError, DiskFull, NotAllowed, Unreadable
+from refjs.core.storage.disk import DiskError, DiskFull, NotAllowed, Unreadable
 
 UNSYNCED: Final = ".unsynced"
 """The name of a file in the store directory that lists the files whose fsync failed.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final, final
 
-from refjs.types.units import SECOND, Nanos
+from refjs.core.types.units import SECOND, Nanos
 
 _UTC: Final = ("", "UTC")
 """The time zone names that refjs resolves without the time zone database.

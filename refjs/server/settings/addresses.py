@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from refjs.core.types.digits import parse_u64
+from refjs.core.types.quoting import go_quote
 from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.block import Block, go_type_name
-from refjs.types.digits import parse_u64
-from refjs.types.quoting import go_quote
 
 _HOST: Final = re.compile(r"\[[^\[\]]*\]|[^\[\]:]*")
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.account.claims.nkey import Role, is_public_key
-from refjs.account.config import CalloutConfig, Permissions, UserConfig
-from refjs.lazy_dataclass import dataclass
+from refjs.core.account.claims.nkey import Role, is_public_key
+from refjs.core.account.config import CalloutConfig, Permissions, UserConfig
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, wrong_type_message
 from refjs.server.settings.rights import parse_permissions
 from refjs.server.settings.users import parse_users
-from refjs.types.quoting import go_quote
-from refjs.types.units import SECOND, Nanos
 
 DEFAULT_TIMEOUT: Final = 2 * SECOND
 _TIMEOUT_HIGH: Final = 60 * SECOND

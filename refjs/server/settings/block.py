@@ -13,9 +13,9 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, assert_never, final
 
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.values import Content, Date, Location, Value
-from refjs.types.quoting import go_quote
-from refjs.types.units import SECOND, Nanos
 
 if TYPE_CHECKING:
     from refjs.server.options import NotServed
@@ -364,6 +364,6 @@ def invalid_duration_message(text: str) -> str:
 
 
 def _parse_duration(text: str) -> Nanos | None:
-    from refjs.types.time_text import parse_duration
+    from refjs.core.types.time_text import parse_duration
 
     return parse_duration(text)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.account.config import Permissions
+from refjs.core.account.config import Permissions
 from refjs.server.conf.values import Value
 from refjs.server.options import ClusterConfig
 from refjs.server.ports import ANY_HOST

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import field, replace
 from typing import Final, final
 
-from refjs.engine.server_quota import BatchLimits
-from refjs.lazy_dataclass import dataclass
+from refjs.core.engine.server_quota import BatchLimits
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.subject.functions import parse_integer
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.time_text import parse_duration
+from refjs.core.types.units import MINUTE, Nanos
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import JetStreamConfig
 from refjs.server.settings.accounts import parse_size_or_count_field
 from refjs.server.settings.block import Block, Notes, format_value_like_go, go_type_name, invalid_duration_message
-from refjs.subject.functions import parse_integer
-from refjs.types.quoting import go_quote
-from refjs.types.time_text import parse_duration
-from refjs.types.units import MINUTE, Nanos
 
 _UNITS: Final = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 _CIPHERS: Final = {"aes": "aes", "chacha": "chacha", "chachapoly": "chacha"}

@@ -6,8 +6,10 @@ import os
 import re
 from typing import Final
 
-from refjs.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
-from refjs.account.config import UserConfig
+from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
+from refjs.core.account.config import UserConfig
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
 from refjs.server.ports import ANY_HOST
@@ -18,8 +20,6 @@ from refjs.server.settings.cluster import compression, write_timeout
 from refjs.server.settings.rights import parse_subjects
 from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.urls import parse_url, redact_url
-from refjs.types.quoting import go_quote
-from refjs.types.units import SECOND, Nanos
 
 _VERSION: Final = re.compile("([0-9]+)[.]([0-9]+)[.]([0-9]+)(-[0-9A-Za-z.-]+)?")
 _OLDEST: Final = (2, 8)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from refjs.core.types.time_text import parse_duration
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.values import Value
 from refjs.server.options import MonitorConfig, WebSocketConfig
 from refjs.server.ports import ANY_HOST
@@ -18,8 +20,6 @@ from refjs.server.settings.block import (
     wrong_type_message,
 )
 from refjs.server.settings.tls import parse_tls_config
-from refjs.types.time_text import parse_duration
-from refjs.types.units import SECOND, Nanos
 
 _HANDSHAKE_TIMEOUT: Final = 2 * SECOND
 _ORIGINS: Final = ("allowed_origins", "allowed_origin", "allow_origins", "allow_origin", "origins", "origin")

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.account.config import GLOBAL, MappingConfig, MapTarget
-from refjs.account.mapping import find_mapping_error
+from refjs.core.account.config import GLOBAL, MappingConfig, MapTarget
+from refjs.core.account.mapping import find_mapping_error
+from refjs.core.subject.account_hash import OWN, AccountHashError, expand_hash_placeholders
+from refjs.core.subject.functions import parse_integer
+from refjs.core.subject.grammar import is_valid_pattern
+from refjs.core.subject.transform import parse_transform
+from refjs.core.types.quoting import go_quote
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, iter_map_entries, wrong_type_message
-from refjs.subject.account_hash import OWN, AccountHashError, expand_hash_placeholders
-from refjs.subject.functions import parse_integer
-from refjs.subject.grammar import is_valid_pattern
-from refjs.subject.transform import parse_transform
-from refjs.types.quoting import go_quote
 
 _ALL: Final = 100
 _NO_ENTRY: Final = "Expected an entry for the mapping destination"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final, NamedTuple, final
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     LatencyConfig,
     ResponseType,
     ServiceExport,
@@ -13,13 +13,13 @@ from refjs.account.config import (
     StreamExport,
     StreamImport,
 )
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.digits import parse_u64
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.time_text import parse_duration
+from refjs.core.types.units import MINUTE, Nanos
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, go_type_name
-from refjs.types.digits import parse_u64
-from refjs.types.quoting import go_quote
-from refjs.types.time_text import parse_duration
-from refjs.types.units import MINUTE, Nanos
 
 _RESPONSES: Final = {
     "single": ResponseType.SINGLETON,

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     GLOBAL,
     SYSTEM,
     AccountConfig,
@@ -16,6 +16,10 @@ from refjs.account.config import (
     SecurityConfig,
     UserConfig,
 )
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.quoting import go_quote
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.digest import compute_config_digest
 from refjs.server.conf.parser import encoding_hint, parse_file
 from refjs.server.conf.values import ConfigError, Location, Value
@@ -41,10 +45,6 @@ from refjs.server.settings.mappings import parse_subject_mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.unsupported import record_unsupported_settings
-from refjs.types.profile import DEFAULT
-from refjs.types.quoting import go_quote
-from refjs.types.time_text import format_duration
-from refjs.types.units import SECOND, Nanos
 
 _INT32_MAX: Final = (1 << 31) - 1
 _JWT_CONNECT_LINE: Final = 65_536

@@ -7,7 +7,7 @@ import socket
 from typing import Final, final
 from urllib.parse import unquote
 
-from refjs.lazy_dataclass import dataclass
+from refjs.core.lazy_dataclass import dataclass
 
 _BAD_ESCAPE: Final = re.compile("%(?![0-9a-fA-F]{2})")
 _QUERY: Final = re.compile("[?][^#]*")

@@ -9,8 +9,8 @@ import os
 from pathlib import Path
 from typing import Final
 
+from refjs.core.types.quoting import go_quote
 from refjs.server.listen import StartError
-from refjs.types.quoting import go_quote
 
 _NAMES_SHOWN: Final = 3
 _HOW_TO_MIGRATE: Final = (

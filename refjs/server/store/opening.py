@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from refjs.core.storage.disk import DiskError
+from refjs.core.types.log_line import Level
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
 from refjs.server.options import ServerOptions
 from refjs.server.store.foreign import nats_server_data_warning
-from refjs.storage.disk import DiskError
-from refjs.types.log_line import Level
 
 
 def open_store(options: ServerOptions, log: Log) -> FileDisk:

@@ -9,15 +9,15 @@ import base64
 from typing import Final, final
 
 from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
-from refjs.engine.options import BrokerOptions
-from refjs.engine.timers import FAR
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.timers import FAR
+from refjs.core.types.profile import Profile
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, ErrReceived, MsgReceived, PingReceived
 from refjs.testing.oracle.question import Json, Question, QuestionError
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.profile import Profile
-from refjs.types.units import SECOND, Nanos
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, ErrReceived, MsgReceived, PingReceived
 
 EPOCH: Final[Nanos] = 1_704_067_200 * SECOND
 """The wall-clock time that corresponds to time 0 in the oracle: 2024-01-01T00:00:00Z."""

@@ -12,8 +12,8 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias, final
 
-from refjs.types.time_text import parse_duration
-from refjs.types.units import Nanos
+from refjs.core.types.time_text import parse_duration
+from refjs.core.types.units import Nanos
 
 Json: TypeAlias = object
 

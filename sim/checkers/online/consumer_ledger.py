@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 
-from refjs.consumer.consumer import Consumer
-from refjs.consumer.entries import (
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
     ConsumerEntry,
@@ -23,9 +23,9 @@ from refjs.consumer.entries import (
     Reset,
     Terminate,
 )
-from refjs.consumer.snapshot import read_consumer
-from refjs.raft.messages import Entry, EntryKind
-from refjs.replica.entries import (
+from refjs.core.consumer.snapshot import read_consumer
+from refjs.core.raft.messages import Entry, EntryKind
+from refjs.core.replica.entries import (
     CreateConsumer,
     DeleteConsumer,
     ForConsumer,
@@ -34,12 +34,12 @@ from refjs.replica.entries import (
     ReleaseForConsumer,
     RestorePart,
 )
-from refjs.replica.replica import Replica
-from refjs.storage.codec import Reader
-from refjs.stream.entries import Publish
-from refjs.types.config import AckPolicy, ConsumerConfig, Retention
-from refjs.types.plain import decode_consumer_config
-from refjs.types.units import MILLISECOND, Nanos, Seq
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.codec import Reader
+from refjs.core.stream.entries import Publish
+from refjs.core.types.config import AckPolicy, ConsumerConfig, Retention
+from refjs.core.types.plain import decode_consumer_config
+from refjs.core.types.units import MILLISECOND, Nanos, Seq
 
 _CODEC: Final = GroupCodec()
 

@@ -10,23 +10,23 @@ from collections.abc import Iterator, Mapping
 from types import CodeType, FunctionType, ModuleType
 from typing import Final
 
-from refjs.broker.broker import Broker
-from refjs.cluster import group_bodies
-from refjs.cluster.group_bodies import GroupBodies
-from refjs.cluster.logs import LEFT, META
-from refjs.cluster.node import Node
-from refjs.consumer.consumer import Consumer
-from refjs.engine.timers import Timer
-from refjs.jetstream.consumers.consumer_host import ConsumerHost
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.replica import stream_log
-from refjs.replica.replica import Replica
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.cipher import Keyring
-from refjs.storage.compressed_disk import SUFFIX
-from refjs.storage.headroom import RESERVE
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
+from refjs.core.broker.broker import Broker
+from refjs.core.cluster import group_bodies
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.logs import LEFT, META
+from refjs.core.cluster.node import Node
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.engine.timers import Timer
+from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica import stream_log
+from refjs.core.replica.replica import Replica
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.cipher import Keyring
+from refjs.core.storage.compressed_disk import SUFFIX
+from refjs.core.storage.headroom import RESERVE
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
 from sim.checkers.online.plain_files import read_raw_and_decoded_bytes
 from sim.histories.history import History
 from sim.histories.records import Erased, LeaksChecked

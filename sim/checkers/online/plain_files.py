@@ -12,14 +12,14 @@ from contextlib import suppress
 from struct import Struct
 from typing import Final
 
-from refjs.storage.cipher import Cipher, Keyring, WrongKey
-from refjs.storage.codec import CorruptData, Reader
-from refjs.storage.compressed_disk import CONTEXT, SUFFIX
-from refjs.storage.parity import parity_size
-from refjs.storage.records import FRAME_SIZE, OVERHEAD
-from refjs.storage.salvage import find_intact_records
-from refjs.storage.segments import VERSION
-from refjs.storage.write_ahead_log import RECORD
+from refjs.core.storage.cipher import Cipher, Keyring, WrongKey
+from refjs.core.storage.codec import CorruptData, Reader
+from refjs.core.storage.compressed_disk import CONTEXT, SUFFIX
+from refjs.core.storage.parity import parity_size
+from refjs.core.storage.records import FRAME_SIZE, OVERHEAD
+from refjs.core.storage.salvage import find_intact_records
+from refjs.core.storage.segments import VERSION
+from refjs.core.storage.write_ahead_log import RECORD
 
 _SEGMENT_HEADER: Final = Struct("<4sH18xQ8x")  # magic, version, checkpoint length
 _TRAILER: Final = Struct("<Q")

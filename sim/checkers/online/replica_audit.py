@@ -12,25 +12,25 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 from zlib import crc32
 
-from refjs.cluster.group_bodies import GroupBodies, open_group_bodies, open_raft_log_file
-from refjs.cluster.logs import META
-from refjs.consumer.consumer import Consumer
-from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.raft.durable_state import DiskStore, Recovered
-from refjs.raft.messages import Entry, EntryKind
-from refjs.raft.node import Raft
-from refjs.replica.entries import GroupCodec
-from refjs.replica.metadata_entries import AssignStream, read_assignments
-from refjs.replica.replica import Replica
-from refjs.replica.stream_files import StreamFiles
-from refjs.storage.cipher import Keyring
-from refjs.storage.memory import MemoryDisk
-from refjs.stream.copied import MIRROR
-from refjs.stream.origins import source_key
-from refjs.stream.stream import Stream
-from refjs.types.records import SequenceInfo
-from refjs.types.units import Nanos, Seq
+from refjs.core.cluster.group_bodies import GroupBodies, open_group_bodies, open_raft_log_file
+from refjs.core.cluster.logs import META
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.durable_state import DiskStore, Recovered
+from refjs.core.raft.messages import Entry, EntryKind
+from refjs.core.raft.node import Raft
+from refjs.core.replica.entries import GroupCodec
+from refjs.core.replica.metadata_entries import AssignStream, read_assignments
+from refjs.core.replica.replica import Replica
+from refjs.core.replica.stream_files import StreamFiles
+from refjs.core.storage.cipher import Keyring
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.stream.copied import MIRROR
+from refjs.core.stream.origins import source_key
+from refjs.core.stream.stream import Stream
+from refjs.core.types.records import SequenceInfo
+from refjs.core.types.units import Nanos, Seq
 from sim.checkers.online.consumer_ledger import Ledger
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged

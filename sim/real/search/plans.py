@@ -11,8 +11,8 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND
 from sim import faults as f
 from sim.faults.machines import max_added_servers
 from sim.plans import actions as a

@@ -11,7 +11,7 @@ from itertools import count
 from time import monotonic
 from typing import Any, Final, TypeVar, final
 
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim.campaigns.pool import Pool
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution

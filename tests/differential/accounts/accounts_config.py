@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     MappingConfig,
     ResponseType,
@@ -13,7 +13,7 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 
 
 def config_text(security: SecurityConfig) -> str:

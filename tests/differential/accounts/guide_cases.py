@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 import refjs
-from refjs.account.claims.nkey import Role
-from refjs.account.config import (
+from refjs.core.account.claims.nkey import Role
+from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,
     JetStreamLimits,
@@ -19,9 +19,9 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MINUTE, SECOND
 from refjs.testing.identities import Key
-from refjs.types.units import MINUTE, SECOND
 from tests.differential.accounts.security_play import Ask, Say, Script, Step, connect, listen, raw_url, signed
 from tests.differential.accounts.security_words import pub, subs
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import JetStreamBounds
 from tests.differential.accounts.security_play import Ask, Say, Script, Step, connect, listen
 from tests.differential.accounts.security_words import P, user
 

@@ -7,16 +7,16 @@ from typing import Final
 
 import bcrypt
 
-from refjs.account.claims.nkey import Role
-from refjs.account.config import (
+from refjs.core.account.claims.nkey import Role
+from refjs.core.account.config import (
     ConnectionType,
     Permissions,
     SecurityConfig,
     SubjectRule,
     UserConfig,
 )
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.identities import Key
-from refjs.types.units import MILLISECOND, SECOND
 from tests.differential.accounts.security_play import (
     SHORT_WAIT,
     Come,

@@ -7,9 +7,10 @@ import time
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.account.config import SecurityConfig, TrustConfig
-from refjs.account.external_services import ExternalServices, MemoryClaims
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import SecurityConfig, TrustConfig
+from refjs.core.account.external_services import ExternalServices, MemoryClaims
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MILLISECOND
 from refjs.server.machine.zones import KnownZones
 from refjs.testing.identities import (
     JETSTREAM,
@@ -25,7 +26,6 @@ from refjs.testing.identities import (
     user_key,
     user_token,
 )
-from refjs.types.units import MILLISECOND
 from tests.differential.accounts.security_play import Ask, Say, Script, Step, Wait, connect, listen, raw_url
 
 NOW: Final = int(time.time())

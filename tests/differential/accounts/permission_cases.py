@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     Permissions,
     ResponseRule,
     SecurityConfig,
     SubjectRule,
 )
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.differential.accounts.security_play import (
     SHORT_WAIT,
     Say,

@@ -13,11 +13,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
-from refjs.account.config import SYSTEM, SecurityConfig
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import SYSTEM, SecurityConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.peer import RealServer
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND, SECOND
 from tests.differential.accounts.accounts_config import config_text
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers

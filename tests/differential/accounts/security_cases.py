@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,
     Permissions,
@@ -13,7 +13,7 @@ from refjs.account.config import (
     SecurityConfig,
     SubjectRule,
 )
-from refjs.types.units import MINUTE
+from refjs.core.types.units import MINUTE
 from tests.differential.accounts.security_play import (
     Ask,
     Come,

@@ -19,16 +19,16 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.account.config import SecurityConfig
-from refjs.account.external_services import ExternalServices
-from refjs.engine.events import SecurityChanged
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import SecurityConfig
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.testing.identities import Key
 from refjs.testing.peer import RealServer
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.log_line import Level
-from refjs.types.units import MILLISECOND, SECOND, Nanos
 from tests.differential.following import FollowingServer
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers

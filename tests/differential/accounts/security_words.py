@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     Permissions,
     SecurityConfig,
     UserConfig,
 )
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
 from tests.differential.accounts.security_play import (
     Line,
     Say,

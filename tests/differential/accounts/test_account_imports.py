@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
     LatencyConfig,
@@ -20,7 +20,7 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from tests.differential.accounts.scenes import play_both
 from tests.differential.layouts.pool import Servers
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
     MappingConfig,

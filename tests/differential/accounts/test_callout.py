@@ -14,18 +14,18 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.account.claims.jwt import decode_base64url
-from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
-from refjs.account.external_services import ExternalServices
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.claims.jwt import decode_base64url
+from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
 from refjs.server.identity import ServerKeys
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
 from refjs.testing.identities import Key, account_key, token, user_key
 from refjs.testing.peer import RealServer
 from refjs.testing.virtual import VirtualServer
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
 from tests.differential.accounts.security_play import End, Real, Virtual, connect
 from tests.differential.following import FollowingServer
 from tests.released_server import followed

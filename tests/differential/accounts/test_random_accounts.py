@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
-from refjs.account.config import AccountConfig, MappingConfig, MapTarget, SecurityConfig, UserConfig
+from refjs.core.account.config import AccountConfig, MappingConfig, MapTarget, SecurityConfig, UserConfig
 from refjs.testing.peer import ServerNotReadyError
 from tests.differential.accounts.scenes import play_both
 from tests.differential.layouts.pool import Servers

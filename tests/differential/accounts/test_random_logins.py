@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, AccountLimits, Permissions, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.account.config import AccountConfig, AccountLimits, Permissions, SecurityConfig, SubjectRule, UserConfig
 from tests.differential.accounts.login_cases import HASH, KEY, OTHER_KEY
 from tests.differential.accounts.security_play import Line, Say, Script, Step, on_both, raw_url
 from tests.differential.accounts.security_words import options, pub, user

@@ -8,9 +8,9 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import Permissions, ResponseRule, SecurityConfig, SubjectRule, UserConfig
-from refjs.engine.options import BrokerOptions
-from refjs.types.units import MINUTE
+from refjs.core.account.config import Permissions, ResponseRule, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MINUTE
 from tests.differential.accounts.security_play import Say, Script, Step, connect, on_both
 from tests.differential.accounts.security_words import P, pub
 from tests.differential.layouts.pool import Servers

@@ -7,7 +7,7 @@ from itertools import permutations
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     LatencyConfig,
     ResponseType,
@@ -18,7 +18,7 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.account.sharing_rules import find_import_export_errors
+from refjs.core.account.sharing_rules import find_import_export_errors
 from refjs.testing.peer import RealServer, ServerNotReadyError
 from tests.differential.accounts.accounts_config import config_text
 

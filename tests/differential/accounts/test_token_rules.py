@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from refjs.account.claims.jwt import jwt_payload_json
+from refjs.core.account.claims.jwt import jwt_payload_json
 from refjs.testing.identities import (
     UNLIMITED,
     Key,

@@ -10,16 +10,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.api_json.config_json import consumer_config_json, stream_config_json
-from refjs.api_json.consumer_requests import Action, decode_consumer_create, set_name_from_subject
-from refjs.api_json.stream_config_request import decode_stream_config
-from refjs.consumer import config as consumer_config
-from refjs.consumer import sourcing
-from refjs.engine.cluster_view import SingleServer
-from refjs.errors.table import CONSUMER_ALREADY_EXISTS, STREAM_REPLICAS_NOT_SUPPORTED, ApiError
-from refjs.stream import config as stream_config
+from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
+from refjs.core.api_json.consumer_requests import Action, decode_consumer_create, set_name_from_subject
+from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.consumer import config as consumer_config
+from refjs.core.consumer import sourcing
+from refjs.core.engine.cluster_view import SingleServer
+from refjs.core.errors.table import CONSUMER_ALREADY_EXISTS, STREAM_REPLICAS_NOT_SUPPORTED, ApiError
+from refjs.core.stream import config as stream_config
+from refjs.core.types.config import ConsumerConfig, StreamConfig
 from refjs.testing.peer import RealServer
-from refjs.types.config import ConsumerConfig, StreamConfig
 from tests.differential.config.configurations import CONSUMER_FIELDS, STREAM_FIELDS, combinations, singles
 from tests.released_server import followed
 from tests.support.requester import Json, Requester, error_of

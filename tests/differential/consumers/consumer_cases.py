@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from refjs.conform.matching import Json
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from tests.support.stream_scenario import Scenario
 
 

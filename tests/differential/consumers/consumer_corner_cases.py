@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from tests.differential.consumers.consumer_cases import Case
 from tests.support.stream_scenario import Scenario
 

@@ -12,8 +12,8 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.matching import Json
+from refjs.core.types.units import MILLISECOND
 from refjs.testing.peer import RealServer
-from refjs.types.units import MILLISECOND
 from tests.support.stream_scenario import Scenario
 
 _ADVISORIES: Final = "$JS.EVENT.ADVISORY.CONSUMER.*.%S.*"

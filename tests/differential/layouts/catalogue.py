@@ -13,7 +13,7 @@ from typing import Final
 
 import pytest
 
-from refjs.types.profile import DEFAULT
+from refjs.core.types.profile import DEFAULT
 
 
 class Auth(StrEnum):

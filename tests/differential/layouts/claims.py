@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final, TypeAlias
 
-from refjs.account.claims.nkey import Role
-from refjs.account.config import (
+from refjs.core.account.claims.nkey import Role
+from refjs.core.account.config import (
     GLOBAL,
     AccountConfig,
     JetStreamLimits,
@@ -21,7 +21,7 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.subject.grammar import is_subset
+from refjs.core.subject.grammar import is_subset
 from refjs.testing.identities import UNLIMITED, Key, account_token, operator_token, token
 
 Claims: TypeAlias = dict[str, Any]

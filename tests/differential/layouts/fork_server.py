@@ -15,11 +15,17 @@ import signal
 import sys
 import traceback
 
-from refjs.types import profile
+from refjs.core.types import profile
 
 
 def _preload() -> None:
-    for name in ("refjs.server", "refjs.cluster", "refjs.broker", "refjs.jetstream", "refjs.account"):
+    for name in (
+        "refjs.server",
+        "refjs.core.cluster",
+        "refjs.core.broker",
+        "refjs.core.jetstream",
+        "refjs.core.account",
+    ):
         for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
             with contextlib.suppress(ImportError):  # An optional dependency may be missing.
                 importlib.import_module(module.name)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeAlias, final
 
-from refjs.account.config import GLOBAL, AccountConfig, UserConfig
+from refjs.core.account.config import GLOBAL, AccountConfig, UserConfig
 from refjs.server.conf.parser import parse_file
 from refjs.server.conf.values import Value
 from refjs.server.settings.top import read_config

@@ -9,9 +9,9 @@ import threading
 from collections.abc import Iterable
 from typing import Final, final
 
-from refjs.account.claims.jwt import decode_base64url
-from refjs.account.claims.nkey import Role
-from refjs.account.config import CALLOUT_REQUESTS, SecurityConfig
+from refjs.core.account.claims.jwt import decode_base64url
+from refjs.core.account.claims.nkey import Role
+from refjs.core.account.config import CALLOUT_REQUESTS, SecurityConfig
 from refjs.testing.identities import token
 from tests.differential.layouts.claims import find_user, key, user_claims
 from tests.differential.layouts.relay import HOST

@@ -8,7 +8,7 @@ from base64 import b64decode
 from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
-from refjs.wire import headers
+from refjs.core.wire import headers
 from tests.support.requester import Json, Requester
 
 Fields: TypeAlias = dict[str, Json]

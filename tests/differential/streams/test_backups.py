@@ -9,10 +9,10 @@ from typing import Final
 
 import pytest
 
-from refjs.storage import archive, s2
-from refjs.storage.archive import encode_record
+from refjs.core.storage import archive, s2
+from refjs.core.storage.archive import encode_record
+from refjs.core.wire import headers
 from refjs.testing.peer import RealServer, ServerProcess
-from refjs.wire import headers
 from tests.differential.following import FollowingServer
 from tests.differential.go_words import in_common_words
 from tests.support.real_backup import BACKUP

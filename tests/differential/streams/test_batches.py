@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from refjs.wire import headers
+from refjs.core.wire import headers
 from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Requester
 

@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from refjs.types.time_text import format_time, parse_time
-from refjs.wire import headers
+from refjs.core.types.time_text import format_time, parse_time
+from refjs.core.wire import headers
 from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Requester
 

@@ -13,8 +13,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from refjs.wire import client as wire
-from refjs.wire import headers
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
 from tests.support.requester import Requester

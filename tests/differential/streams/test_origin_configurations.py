@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.api_json.config_json import stream_config_json
-from refjs.api_json.stream_config_request import decode_stream_config
-from refjs.errors.table import ApiError
-from refjs.stream import config as rules
-from refjs.stream.origin_rules import check_filters
+from refjs.core.api_json.config_json import stream_config_json
+from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.errors.table import ApiError
+from refjs.core.stream import config as rules
+from refjs.core.stream.origin_rules import check_filters
+from refjs.core.types.config import StreamConfig
 from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer
-from refjs.types.config import StreamConfig
 from tests.released_server import followed
 from tests.support.requester import Json, Requester, error_of
 

@@ -10,12 +10,12 @@ from typing import Final, TypeAlias
 
 import pytest
 
+from refjs.core.stream.cron import parse_cron
+from refjs.core.types.time_text import parse_time
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from refjs.server.machine.zones import KnownZones
-from refjs.stream.cron import parse_cron
 from refjs.testing.peer import RealServer
-from refjs.types.time_text import parse_time
-from refjs.types.units import SECOND
-from refjs.wire import headers
 from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester
 from tests.support.waiting import until

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from refjs.wire import headers
+from refjs.core.wire import headers
 from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester
 

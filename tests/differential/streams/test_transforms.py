@@ -13,9 +13,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from refjs.subject.transform import Transform, parse_transform
+from refjs.core.subject.transform import Transform, parse_transform
+from refjs.core.types.rng import Rng
 from refjs.testing.peer import RealServer
-from refjs.types.rng import Rng
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer

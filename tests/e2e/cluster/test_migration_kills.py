@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from refjs.storage import segments, write_ahead_log
+from refjs.core.storage import segments, write_ahead_log
 from refjs.testing.peer import RefjsServer, ServerProcess
 from tests.e2e.cluster.test_upgrade import _api
 from tests.support.cluster_load import TIMEOUT, connect

@@ -22,7 +22,7 @@ from nats.errors import Error
 from nats.js.errors import APIError
 
 from benchmarks.catch_up import Usage
-from refjs.storage.segment_names import NUMBER_MAX
+from refjs.core.storage.segment_names import NUMBER_MAX
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RefjsServer, ServerProcess
 from tests.e2e.cluster.test_health_checks import fetch_page

@@ -23,11 +23,11 @@ from nats.aio.client import Client
 from nats.errors import Error
 from nats.js.errors import Error as JetStreamError
 
-from refjs.jetstream.streams.incremental import FEW
-from refjs.storage.store_format import FORMAT, MARKERS
+from refjs.core.jetstream.streams.incremental import FEW
+from refjs.core.storage.store_format import FORMAT, MARKERS
+from refjs.core.types.profile import DEFAULT
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
-from refjs.types.profile import DEFAULT
 from tests.stores import samples
 from tests.stores.samples import unpacked
 from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all

@@ -17,7 +17,7 @@ from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeoutError
 from nats.js.api import ConsumerConfig
 
-from refjs.account.claims.jwt import decode_base64url
+from refjs.core.account.claims.jwt import decode_base64url
 from refjs.testing.identities import user_key
 from tests.e2e.test_operator_mode import Realm
 from tests.support.certificates import Authority

@@ -14,13 +14,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     SecurityConfig,
     ServiceImport,
 )
-from refjs.engine.events import SecurityChanged
-from refjs.engine.options import BrokerOptions
-from refjs.subject.grammar import matches
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.subject.grammar import matches
 from refjs.testing.virtual import VirtualServer
 from tests.support.random_accounts import NAMES, PUBLISHED, SUBSCRIBED, renamed, securities
 from tests.support.virtual_api import enter

@@ -10,15 +10,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.account.claims.account_errors import find_account_errors
-from refjs.account.claims.callout_claims import read_callout_response
-from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import read_account_jwt, read_activation_jwt, read_operator_jwt, read_user_jwt
-from refjs.account.claims.claimed_config import config_from_claims
-from refjs.account.claims.jwt import encode_base64url, encode_jwt
-from refjs.account.config import SecurityConfig, TrustConfig
-from refjs.account.external_services import ExternalServices, MemoryClaims
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.claims.account_errors import find_account_errors
+from refjs.core.account.claims.callout_claims import read_callout_response
+from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.account.claims.claim_token import (
+    read_account_jwt,
+    read_activation_jwt,
+    read_operator_jwt,
+    read_user_jwt,
+)
+from refjs.core.account.claims.claimed_config import config_from_claims
+from refjs.core.account.claims.jwt import encode_base64url, encode_jwt
+from refjs.core.account.config import SecurityConfig, TrustConfig
+from refjs.core.account.external_services import ExternalServices, MemoryClaims
+from refjs.core.engine.options import BrokerOptions
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
 from refjs.testing.identities import (

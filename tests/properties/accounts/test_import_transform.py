@@ -6,15 +6,15 @@ import pytest
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
-from refjs.subject.grammar import matches, patterns_overlap
-from refjs.subject.import_transform import (
+from refjs.core.subject.grammar import matches, patterns_overlap
+from refjs.core.subject.import_transform import (
     exporter_subject,
     parse_service_import,
     parse_stream_import,
     references_to_wildcards,
 )
-from refjs.subject.transform import Transform
-from refjs.types.rng import Rng
+from refjs.core.subject.transform import Transform
+from refjs.core.types.rng import Rng
 from tests.properties.subjects import literals, patterns
 
 _words = st.sampled_from([b"a", b"b", b"c"])

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.engine.options import BrokerOptions
-from refjs.subject.grammar import matches
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.subject.grammar import matches
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.wire.client import ClientParser, MsgReceived
 from tests.properties.subjects import literals, patterns
 
 ACCOUNTS = ("A", "B", "C")

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.account.external_services import MemoryClaims
+from refjs.core.account.external_services import MemoryClaims
+from refjs.core.types.units import SECOND
 from refjs.testing.identities import account_key, account_token, user_key, user_token
 from refjs.testing.virtual import VirtualClient
-from refjs.types.units import SECOND
 from tests.unit.broker.operator_world import NOW, World, login
 from tests.unit.broker.test_callout import Service, response, user_of
 

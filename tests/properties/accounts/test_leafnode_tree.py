@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.subject.grammar import matches
+from refjs.core.subject.grammar import matches
 from tests.support.leafnode_net import Client, End, Net
 
 PATTERNS = (b"a", b"b", b"a.b", b"*", b"a.*", b">", b"*.b")

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nacl.signing import SigningKey
 
-from refjs.account.claims.nkey import (
+from refjs.core.account.claims.nkey import (
     NkeyError,
     Role,
     decode_public_key,

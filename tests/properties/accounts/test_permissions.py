@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.account.config import Permissions, ResponseRule, SubjectRule
-from refjs.account.permissions import CompiledPermissions
-from refjs.subject.grammar import is_subset, matches
-from refjs.types.profile import profile
+from refjs.core.account.config import Permissions, ResponseRule, SubjectRule
+from refjs.core.account.permissions import CompiledPermissions
+from refjs.core.subject.grammar import is_subset, matches
+from refjs.core.types.profile import profile
 from tests.properties.subjects import literals, patterns, wild_literals
 
 entries = st.lists(

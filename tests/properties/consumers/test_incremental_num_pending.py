@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.consumer.entries import Deliver, Reset
-from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupEntry
-from refjs.replica.replica import Replica
-from refjs.stream.entries import DeleteMessage, Publish, Purge
-from refjs.stream.search import next_matching_message, start_registered_count
-from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StorageKind, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
+from refjs.core.consumer.entries import Deliver, Reset
+from refjs.core.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupEntry
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import DeleteMessage, Publish, Purge
+from refjs.core.stream.search import next_matching_message, start_registered_count
+from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StorageKind, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
 
 _STEP: Final = 500
 _MESSAGES: Final = 100

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from refjs.consumer.pending import PendingSet
-from refjs.consumer.priority_order import Overflow, Pinned, Prioritized
-from refjs.consumer.request_queue import PriorityOptions, PullRequest, RoundRobin, WaitQueue
+from refjs.core.consumer.pending import PendingSet
+from refjs.core.consumer.priority_order import Overflow, Pinned, Prioritized
+from refjs.core.consumer.request_queue import PriorityOptions, PullRequest, RoundRobin, WaitQueue
 
 NEVER = (1 << 63) - 1
 

@@ -7,19 +7,19 @@ from random import Random
 
 import pytest
 
-from refjs.consumer.consumer import Consumer, Start
-from refjs.consumer.entries import Deliver, Nak, Requeue
-from refjs.consumer.request_queue import UNBOUNDED, PriorityOptions, PullRequest
-from refjs.jetstream.consumers.delivery import Changes, Decision
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.pull_plan import Waiting, as_headers_only, plan
-from refjs.stream.store import MessageStore
-from refjs.types.config import AckPolicy, ConsumerConfig, PriorityPolicy, StorageKind
-from refjs.types.message import StoredMessage
-from refjs.types.records import PinnedClient
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND
-from refjs.wire.headers import build, get, parse
+from refjs.core.consumer.consumer import Consumer, Start
+from refjs.core.consumer.entries import Deliver, Nak, Requeue
+from refjs.core.consumer.request_queue import UNBOUNDED, PriorityOptions, PullRequest
+from refjs.core.jetstream.consumers.delivery import Changes, Decision
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.jetstream.consumers.pull_plan import Waiting, as_headers_only, plan
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.config import AckPolicy, ConsumerConfig, PriorityPolicy, StorageKind
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.records import PinnedClient
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND
+from refjs.core.wire.headers import build, get, parse
 
 PREFIX = 9
 

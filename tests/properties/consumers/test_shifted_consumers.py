@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from refjs.consumer.consumer import Applied, Consumer, Start
-from refjs.consumer.entries import (
+from refjs.core.consumer.consumer import Applied, Consumer, Start
+from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
     AdvanceTime,
@@ -22,10 +22,10 @@ from refjs.consumer.entries import (
     Skip,
     Terminate,
 )
-from refjs.types.config import AckPolicy, ConsumerConfig
-from refjs.types.message import StoredMessage
-from refjs.types.plain import encode_config
-from refjs.types.units import SECOND
+from refjs.core.types.config import AckPolicy, ConsumerConfig
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import encode_config
+from refjs.core.types.units import SECOND
 
 SHIFT = 1_000
 """The offset of the second stream's sequences."""

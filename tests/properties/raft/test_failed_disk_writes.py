@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.raft.messages import AppendEntries, Members, RequestVote, Snapshot
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.storage.disk import Disk
-from refjs.storage.memory import MemoryDisk
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.messages import AppendEntries, Members, RequestVote, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.failing_disk import FailingDisk
 from tests.support.raft_net import Net
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply
-from refjs.raft.state import Role
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply
+from refjs.core.raft.state import Role
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")

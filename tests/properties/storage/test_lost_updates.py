@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from tests.properties.storage.model import judge
 from tests.properties.storage.model.schedule import Deployment
 from tests.properties.storage.model.session import Session

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
-from refjs.storage.cipher import WrongKey
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.records import OVERHEAD
-from refjs.storage.segments import Hole, Segments
+from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
+from refjs.core.storage.cipher import WrongKey
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.records import OVERHEAD
+from refjs.core.storage.segments import Hole, Segments
 from tests.support.failing_disk import FailingDisk
 
 OFFSET: Final = (1 << SEGMENT_SHIFT) - 1

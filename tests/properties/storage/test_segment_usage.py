@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from refjs.storage.body_store import SEGMENT_SHIFT
-from refjs.storage.codec import Reader, Writer
-from refjs.storage.segment_names import SegmentNames
-from refjs.storage.segment_usage import SegmentUsage
+from refjs.core.storage.body_store import SEGMENT_SHIFT
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.storage.segment_names import SegmentNames
+from refjs.core.storage.segment_usage import SegmentUsage
 
 HEADER = 40
 

@@ -10,18 +10,18 @@ from zipfile import ZipFile
 import msgspec
 import pytest
 
-from refjs.api_json.stream_config_request import STREAM_CONFIG
-from refjs.cluster.waiting_founders import WaitingFounders
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, random_trace
 from refjs.conform.generator.publishes import publish, publish_burst
 from refjs.conform.generator.streams import delete_message
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.body_store import BodyStore
-from refjs.stream import message_index, paging
-from refjs.stream.message_index import MessageIndex
-from refjs.stream.store import MessageStore
-from refjs.types.message import StoredMessage
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG
+from refjs.core.cluster.waiting_founders import WaitingFounders
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.body_store import BodyStore
+from refjs.core.stream import message_index, paging
+from refjs.core.stream.message_index import MessageIndex
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.message import StoredMessage
 from tests.properties.storage.model.play import play
 from tests.properties.storage.model.schedule import Case, draw_schedule
 from tests.search.storage import FIXED

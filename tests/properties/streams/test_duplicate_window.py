@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from refjs.stream.duplicate_window import DuplicateWindow
+from refjs.core.stream.duplicate_window import DuplicateWindow
 
 
 @pytest.mark.req("STR-DUP-001", "STR-DUP-002")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.stream.entries import Expire, Fire, Publish, Refused, Removed, Skipped, Stored
-from refjs.stream.schedules import ONCE
-from refjs.stream.stream import Stream
-from refjs.types.config import StreamConfig
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
-from refjs.wire.headers import build, get
+from refjs.core.stream.entries import Expire, Fire, Publish, Refused, Removed, Skipped, Stored
+from refjs.core.stream.schedules import ONCE
+from refjs.core.stream.stream import Stream
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
+from refjs.core.wire.headers import build, get
 
 
 def offer(subject: bytes, timestamp: int, *headers: tuple[bytes, bytes]) -> Publish:

@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from refjs.errors import table
-from refjs.errors.table import ApiError
-from refjs.stream.entries import (
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.stream.entries import (
     Configure,
     DeleteMessage,
     Duplicate,
@@ -25,13 +25,13 @@ from refjs.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.stream.snapshot import copy_stream
-from refjs.stream.stream import Stream
-from refjs.subject.grammar import matches
-from refjs.types.config import StorageKind, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.wire.headers import build
+from refjs.core.stream.snapshot import copy_stream
+from refjs.core.stream.stream import Stream
+from refjs.core.subject.grammar import matches
+from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.wire.headers import build
 
 SUBJECTS = (b"a", b"b", b"a.b", b"a.c", b"b.a.c")
 

@@ -8,17 +8,17 @@ from typing import Final
 
 import pytest
 
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.body_store import SEGMENT_SHIFT
-from refjs.storage.codec import Reader, Writer
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.stream import compaction, incremental, paging
-from refjs.stream.message_index import ROWS
-from refjs.stream.search import count_matching_from, start_registered_count
-from refjs.stream.store import MessageStore, stored_size
-from refjs.subject.grammar import matches
-from refjs.types.config import StorageKind
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.body_store import SEGMENT_SHIFT
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.stream import compaction, incremental, paging
+from refjs.core.stream.message_index import ROWS
+from refjs.core.stream.search import count_matching_from, start_registered_count
+from refjs.core.stream.store import MessageStore, stored_size
+from refjs.core.subject.grammar import matches
+from refjs.core.types.config import StorageKind
 
 SUBJECTS: Final = (b"a", b"b", b"often", b"often", b"often", b"a.long.one")
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.wire import client, encode
+from refjs.core.wire import client, encode
 from tests.support.wire_ops import pieces
 
 words = st.binary(min_size=1, max_size=8).map(lambda raw: bytes(byte for byte in raw if byte > 32) or b"x")

@@ -8,8 +8,8 @@ from typing import TypeAlias
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.json_syntax import Json, JsonSyntaxError, parse_json_values, parse_single_json_value
-from refjs.types.json_text import quote
+from refjs.core.types.json_syntax import Json, JsonSyntaxError, parse_json_values, parse_single_json_value
+from refjs.core.types.json_text import quote
 
 Plain: TypeAlias = dict[str, "Plain"] | list["Plain"] | str | int | float | bool | None
 

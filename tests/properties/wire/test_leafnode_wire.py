@@ -6,10 +6,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.wire import encode, leaf
-from refjs.wire.leaf import ErrorGiven, InfoGiven, InterestBegan, InterestEnded, LeafMessage, LeafOperation, LeafParser
-from refjs.wire.leaf_info import LeafConnect, LeafInfo, SubjectList, parse_info, parse_leaf_connect
-from refjs.wire.operations import Connect, Ignored, Ping, Pong, Violation
+from refjs.core.wire import encode, leaf
+from refjs.core.wire.leaf import (
+    ErrorGiven,
+    InfoGiven,
+    InterestBegan,
+    InterestEnded,
+    LeafMessage,
+    LeafOperation,
+    LeafParser,
+)
+from refjs.core.wire.leaf_info import LeafConnect, LeafInfo, SubjectList, parse_info, parse_leaf_connect
+from refjs.core.wire.operations import Connect, Ignored, Ping, Pong, Violation
 from tests.support.wire_ops import pieces
 
 words = st.binary(min_size=1, max_size=8).map(lambda raw: bytes(byte for byte in raw if byte > 32) or b"x")

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.wire import client, headers
-from refjs.wire.operations import Operation, Violation
-from refjs.wire.parser import Parser
+from refjs.core.wire import client, headers
+from refjs.core.wire.operations import Operation, Violation
+from refjs.core.wire.parser import Parser
 from tests.support.wire_ops import pieces, plain
 
 LINE_MAX: Final = 40

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.config import ConsumerConfig, Placement, StreamConfig, StreamSource
-from refjs.types.plain import decode_consumer_config, decode_stream_config, encode_config
+from refjs.core.types.config import ConsumerConfig, Placement, StreamConfig, StreamSource
+from refjs.core.types.plain import decode_consumer_config, decode_stream_config, encode_config
 
 texts = st.text(max_size=3)
 maps = st.dictionaries(texts, texts, max_size=2)

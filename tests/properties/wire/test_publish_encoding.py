@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.storage.codec import I64_MAX, I64_MIN, Writer, encode_varint
-from refjs.stream.entries import Publish, PublishEncoder, write_stream_entry
-from refjs.types.digits import U64_MAX
+from refjs.core.storage.codec import I64_MAX, I64_MIN, Writer, encode_varint
+from refjs.core.stream.entries import Publish, PublishEncoder, write_stream_entry
+from refjs.core.types.digits import U64_MAX
 
 publishes = st.builds(
     Publish,

@@ -7,8 +7,8 @@ from contextlib import suppress
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.raft.encoding import decode, decode_entry, decode_members, decode_snapshot, encode, encode_members
-from refjs.raft.messages import (
+from refjs.core.raft.encoding import decode, decode_entry, decode_members, decode_snapshot, encode, encode_members
+from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRejected,
@@ -23,8 +23,8 @@ from refjs.raft.messages import (
     TimeoutNow,
     VoteReply,
 )
-from refjs.storage.codec import CorruptData
-from refjs.types.units import ServerId
+from refjs.core.storage.codec import CorruptData
+from refjs.core.types.units import ServerId
 
 numbers = st.integers(0, 2**64 - 1)
 names = st.text(max_size=8).map(ServerId)

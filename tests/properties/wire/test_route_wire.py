@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.cluster import codec, frames
-from refjs.cluster.events import SendPeer
-from refjs.cluster.frames import MessageBatch, RouteParser, RouteViolation, Welcomed
-from refjs.cluster.hello import Hello, parse_hello
-from refjs.cluster.messages import (
+from refjs.core.cluster import codec, frames
+from refjs.core.cluster.events import SendPeer
+from refjs.core.cluster.frames import MessageBatch, RouteParser, RouteViolation, Welcomed
+from refjs.core.cluster.hello import Hello, parse_hello
+from refjs.core.cluster.messages import (
     AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
@@ -32,11 +32,11 @@ from refjs.cluster.messages import (
     ReplicaNote,
     ServerStatus,
 )
-from refjs.engine.router import RouteTo, TracedHop
-from refjs.raft.messages import AppendEntries, Entry, EntryKind, VoteReply
-from refjs.storage.codec import CorruptData
-from refjs.types.message import Message
-from refjs.types.units import ServerId
+from refjs.core.engine.router import RouteTo, TracedHop
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, VoteReply
+from refjs.core.storage.codec import CorruptData
+from refjs.core.types.message import Message
+from refjs.core.types.units import ServerId
 from tests.support.wire_ops import pieces
 
 numbers = st.integers(0, 2**64 - 1)

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.account.connection_kind import Cookies
+from refjs.core.account.connection_kind import Cookies
 from refjs.server.layers.transport import Upper
 from refjs.server.layers.websocket_frames import Frames
 from refjs.server.layers.websocket_layer import WebSocketLayer

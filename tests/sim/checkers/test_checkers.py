@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from refjs.cluster.logs import META
+from refjs.core.cluster.logs import META
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.uptimes import deposed_then_reelected_spans
 from sim.checkers.verdict import Exit, Kind, Verdict

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from sim.faults import Fault, Kill, Partition, SlowLinks
 from sim.plans.actions import AddStream, Publish
 from sim.plans.plan import Plan

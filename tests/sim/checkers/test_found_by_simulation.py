@@ -8,8 +8,8 @@ from typing import final
 
 import pytest
 
-from refjs.raft.state import Role
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.state import Role
+from refjs.core.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
 from sim.cluster.raft_observer import RaftObserver, Seen
@@ -264,7 +264,7 @@ def test_exception_with_an_unraised_cause_is_reported(monkeypatch: pytest.Monkey
     def fail(*_arguments: object) -> None:
         raise ValueError("the core is broken") from KeyError()
 
-    monkeypatch.setattr("refjs.broker.broker.Broker.step", fail)
+    monkeypatch.setattr("refjs.core.broker.broker.Broker.step", fail)
 
     outcome = run(SCENARIOS["fuzz"], 1, Plan(1, 2_000, (), (AddStream(0, replicas=1),), Setup(1)))
 
@@ -297,7 +297,7 @@ def test_delete_reaching_two_leaders_may_succeed_but_report_not_found(monkeypatc
     Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a leadership
     transfer that starts immediately, as it does in a cluster with a server of refjs 0.2.0.
     """
-    monkeypatch.setattr("refjs.cluster.handover.Handovers._all_understand", lambda _self, _servers: False)
+    monkeypatch.setattr("refjs.core.cluster.handover.Handovers._all_understand", lambda _self, _servers: False)
     clients = (
         AddStream(1_200, "S1", config={"retention": "interest"}),
         AddConsumer(1_200, "S1", "d"),

@@ -7,13 +7,13 @@ from typing import Final
 
 import pytest
 
-from refjs.replica import stream_log
+from refjs.core.replica import stream_log
+from refjs.core.storage.cipher import Keyring, NoKeys
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
-from refjs.storage.cipher import Keyring, NoKeys
-from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from sim.checkers.online.leaks import find_unerased_texts
 from sim.checkers.online.plain_files import read_raw_and_decoded_bytes
 from tests.support.cluster_net import cluster

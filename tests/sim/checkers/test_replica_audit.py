@@ -7,15 +7,15 @@ from itertools import product
 import pytest
 from msgspec.structs import replace
 
-from refjs.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, InProgress, Nak, Reset
-from refjs.raft.messages import Entry, EntryKind
-from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
-from refjs.replica.replica import Replica
-from refjs.stream.entries import Publish
-from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, InProgress, Nak, Reset
+from refjs.core.raft.messages import Entry, EntryKind
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import Publish
+from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from sim.checkers.online.replica_audit import Auditor
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Unequal, Unlogged
@@ -71,7 +71,7 @@ def test_replicas_are_compared_only_at_the_same_log_index() -> None:
 )
 def test_field_missing_from_a_snapshot_is_detected(left_out: str, field: str) -> None:
     """A field that the core fails to write or read is detected before any server has lost it."""
-    fault = next(each for each in generate_module_mutants("refjs.consumer.snapshot") if each.before == left_out)
+    fault = next(each for each in generate_module_mutants("refjs.core.consumer.snapshot") if each.before == left_out)
     history = History()
     with apply_mutants(fault):
         Auditor(history).compare_replica_states("n1", "g", 5, replica(2))
@@ -147,7 +147,7 @@ def test_bug_shared_by_all_replicas_is_detected_from_the_log(before: str, field:
     """If the core breaks a rule, the replay of its log shows it, although no server differs from another."""
     member = Member()
     with apply_mutants(
-        next(each for each in generate_module_mutants("refjs.consumer.consumer") if each.before == before)
+        next(each for each in generate_module_mutants("refjs.core.consumer.consumer") if each.before == before)
     ):
         assert field in member.serve(*WORK)
 
@@ -168,7 +168,7 @@ def test_log_not_written_to_disk_is_detected() -> None:
     """The auditor compares a server's log with what a restart would restore, long before the server restarts."""
     scenario = scenario_named("power_cuts")
     faults = [
-        each for each in generate_module_mutants("refjs.raft.durable_state") if each.function == "DiskStore.append"
+        each for each in generate_module_mutants("refjs.core.raft.durable_state") if each.function == "DiskStore.append"
     ]
     with apply_mutants(next(each for each in faults if each.after == "pass")):
         result = run(scenario, 1).result
@@ -185,7 +185,7 @@ def test_state_that_a_restart_would_not_restore_is_detected() -> None:
     plan = replace(plan, setup=replace(plan.setup, snapshot_entries=10))
     fault = next(
         each
-        for each in generate_module_mutants("refjs.replica.replica")
+        for each in generate_module_mutants("refjs.core.replica.replica")
         if each.before == "replica.revision = revision"
     )
     with apply_mutants(fault):

@@ -14,7 +14,7 @@ def test_leader_elected_without_a_quorum_is_flagged() -> None:
     """A candidate that miscounts its votes is flagged at once, whereas two leaders in one term would take luck."""
     hasty = next(
         each
-        for each in generate_module_mutants("refjs.raft.election")
+        for each in generate_module_mutants("refjs.core.raft.election")
         if each.operator == "early return left out" and each.function == "_count"
     )
     assert not any(each.lacks for each in run(SCENARIOS["raft_fuzz"], 1).history.of(Elected))

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from refjs.errors import table
-from refjs.wire.client import MsgReceived
+from refjs.core.errors import table
+from refjs.core.wire.client import MsgReceived
 from sim.clients.administrator import Administrator
 from sim.histories.records import Outcome
 

@@ -10,13 +10,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace as replace_struct
 
-from refjs.jetstream.api.account_streams import AccountStreams
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.replica.stream_log import StreamLog
-from refjs.storage import s2
-from refjs.stream import entries
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND
+from refjs.core.jetstream.api.account_streams import AccountStreams
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.stream_log import StreamLog
+from refjs.core.storage import s2
+from refjs.core.stream import entries
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND
 from sim import SCENARIOS, Plan, run
 from sim.checkers.verdict import Kind
 from sim.cluster.keys import Keys
@@ -65,8 +65,8 @@ def test_streams_with_overlapping_subjects_are_flagged(monkeypatch: pytest.Monke
 @pytest.mark.parametrize(
     ("function", "words"),
     [
-        ("refjs.jetstream.consumers.advisories.Advisories.stream_action", "an advisory that M1 is deleted"),
-        ("refjs.jetstream.api.account_api._count", "of the account|bytes in"),
+        ("refjs.core.jetstream.consumers.advisories.Advisories.stream_action", "an advisory that M1 is deleted"),
+        ("refjs.core.jetstream.api.account_api._count", "of the account|bytes in"),
     ],
 )
 def test_missing_advisory_or_wrong_account_usage_is_flagged(

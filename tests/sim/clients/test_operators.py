@@ -7,9 +7,9 @@ from typing import Final
 import pytest
 from msgspec.structs import replace
 
-from refjs.cluster.logs import META
-from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.cluster.logs import META
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND, SECOND
 from sim.analysis.lanes import Role, lanes
 from sim.checkers.evidence import collect
 from sim.faults import (

@@ -9,7 +9,7 @@ import pytest
 
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Trace, decode
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim import SCENARIOS, Plan, run
 from sim.clients.scripts import messages_received_by, recorded_scripts, safe_restart_points, scripts_matching
 from sim.histories.records import Mark, Marked, VectorPlayed
@@ -70,7 +70,7 @@ def test_power_failure_or_disk_loss_does_not_change_responses(ending: Ending, ma
 def test_plan_is_shrunk_to_the_failing_script() -> None:
     """The first script remains, because all of them report the time of the last message."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
-    with apply_mutants(left_out("refjs.stream.store", "self.last_ts = message.ts")):
+    with apply_mutants(left_out("refjs.core.stream.store", "self.last_ts = message.ts")):
         small, action = shrunk(played(1, *scripts))
 
     assert action.scripts == (ACKS,)
@@ -82,7 +82,9 @@ def test_plan_is_shrunk_to_the_failing_script() -> None:
 def test_bug_visible_only_after_a_restart_is_found() -> None:
     """A bug in decoding deliveries changes no response until the server is killed."""
     fault = next(
-        each for each in generate_module_mutants("refjs.consumer.entries") if each.before.startswith("return Deliver")
+        each
+        for each in generate_module_mutants("refjs.core.consumer.entries")
+        if each.before.startswith("return Deliver")
     )
     with apply_mutants(fault):
         assert not findings(played(1, ACKS))
@@ -91,7 +93,7 @@ def test_bug_visible_only_after_a_restart_is_found() -> None:
 
 def test_bug_shared_with_the_reference_is_caught_by_recordings() -> None:
     """If the simulated server and the reference have the same bug, the recorded responses reveal it."""
-    with apply_mutants(left_out("refjs.stream.store", "self.last_ts = message.ts")):
+    with apply_mutants(left_out("refjs.core.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
     assert finding.startswith("state.last_ts in the response to step ")
@@ -110,7 +112,7 @@ def shrunk(failing: Run) -> tuple[Run, Play]:
 
 def test_shrinking_removes_needless_steps_and_restarts() -> None:
     """Only the steps and the restart that the wrong response needs remain, and the plan passes without the bug."""
-    forgetting = Patch("refjs.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
+    forgetting = Patch("refjs.core.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
     with apply_mutants(mutant_from_patch(forgetting)):
         small, action = shrunk(played(1, ACKS, restarts=20))
 
@@ -126,7 +128,9 @@ def test_shrinking_removes_needless_steps_and_restarts() -> None:
 
 def test_an_exception_names_the_request_and_the_assertion() -> None:
     """A failed assertion of the core is reported with the event that the server was handling."""
-    with apply_mutants(mutant_from_patch(Patch("refjs.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))):
+    with apply_mutants(
+        mutant_from_patch(Patch("refjs.core.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))
+    ):
         (finding,) = played(1, ACKS).result.verdicts[0].findings
 
     assert re.match(r"n1 handling .*PUB \S+ \w from a client: expected no exception, but at 5\.\d+ s, ", finding)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.clients.application import Application
 from sim.clients.session import Answer, Caller
 from sim.histories.history import History

@@ -37,7 +37,9 @@ def test_simulated_servers_pass_the_vectors(servers: int) -> None:
 def test_wrong_response_to_a_vector_is_flagged() -> None:
     """A server without deduplication fails the vector at the step that expects a duplicate."""
     fault = next(
-        each for each in generate_module_mutants("refjs.stream.duplicate_window") if each.before == "now - timestamp"
+        each
+        for each in generate_module_mutants("refjs.core.stream.duplicate_window")
+        if each.before == "now - timestamp"
     )
     with apply_mutants(fault):
         played = talked(1, Converse(5_000, "x1", ("STR-DUP-001/1",)))
@@ -70,7 +72,7 @@ def test_backup_that_omits_a_message_is_flagged() -> None:
     """A restored stream equals the original, and a server that leaves a message out is flagged."""
     actions = AddStream(0, replicas=1), Publish(1_000, "p1", 30, 10, padding=100), Backup(6_000, "x1", consumers=True)
     intact = talked(1, *actions, end_ms=20_000)
-    content = generate_module_mutants("refjs.jetstream.backups.backup_content")
+    content = generate_module_mutants("refjs.core.jetstream.backups.backup_content")
     fault = next(each for each in content if each.after == "message.seq >= self._last")
     with apply_mutants(fault):
         faulty = talked(1, *actions, end_ms=20_000)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND
 from sim import SCENARIOS, Plan, run
 from sim.checkers.verdict import Kind
 from sim.faults import (

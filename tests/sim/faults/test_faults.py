@@ -8,7 +8,7 @@ from typing import get_args
 
 import pytest
 
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim import faults
 from sim.cluster.raft_group import RaftGroup
 from sim.faults import Fault

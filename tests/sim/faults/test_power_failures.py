@@ -10,10 +10,10 @@ from typing import Final, final
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.raft.config import RaftRules
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.raft.config import RaftRules
+from refjs.core.types.rng import Rng
 from refjs.testing.virtual import VirtualServer
-from refjs.types.rng import Rng
 from sim.campaigns.runner import campaign
 from sim.checkers.verdict import Kind
 from sim.cluster.jetstream_cluster import JetStreamCluster

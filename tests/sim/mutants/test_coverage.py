@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.stream.duplicate_window import DuplicateWindow
+from refjs.core.stream.duplicate_window import DuplicateWindow
 from sim.mutants.coverage import Counts, Survey, format_coverage_table, sample_mutants
 from sim.mutants.operators import generate_module_mutants
 from sim.mutants.patch import Edit, Mutant, load_patch_mutants
@@ -32,7 +32,7 @@ def surveyed(faults: list[Mutant], seeds: range) -> list[Counts]:
 def test_unreached_mutant_is_distinguished_from_a_killed_one() -> None:
     """A counter mutant has no effect in a scenario without counters, but a deduplication mutant is killed."""
     found = next(each for each in load_patch_mutants() if each.name == "duplicates are stored")
-    unreached = generate_module_mutants("refjs.stream.counter")[0]
+    unreached = generate_module_mutants("refjs.core.stream.counter")[0]
 
     assert surveyed([unreached], range(1, 2)) == [Counts(unreached.name, SCENARIO, 1, 0, 0)]
     assert surveyed([found], range(1, 4))[0].by == ("P6",)
@@ -40,8 +40,8 @@ def test_unreached_mutant_is_distinguished_from_a_killed_one() -> None:
 
 def test_probes_record_reached_mutants_without_changing_behaviour() -> None:
     """A boundary mutant counts as reached only if both sides of its comparison are equal."""
-    faults = generate_module_mutants("refjs.stream.duplicate_window")
-    appending = mutant("refjs.stream.duplicate_window", "self.ages.append(msg_id)")
+    faults = generate_module_mutants("refjs.core.stream.duplicate_window")
+    appending = mutant("refjs.core.stream.duplicate_window", "self.ages.append(msg_id)")
     boundaries = {each.name for each in faults if each.operator == "boundary" and each.function.endswith(".find")}
     probes, window = Probes(faults), DuplicateWindow(5)
 
@@ -59,11 +59,11 @@ def test_probes_record_reached_mutants_without_changing_behaviour() -> None:
 def test_only_the_harmful_one_of_combined_mutants_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A violation in a run with several mutants is attributed to the mutant that causes it alone."""
     monkeypatch.setattr("sim.mutants.coverage._SOLO_RUNS", 0)
-    module = "refjs.stream.duplicate_window"
+    module = "refjs.core.stream.duplicate_window"
     nothing = Edit(0, 0, b"")
     harmless = replace(mutant(module, "self.ages.append(msg_id)"), identity="harmless", edit=nothing)
     grave = next(
-        each for each in generate_module_mutants("refjs.stream.store") if each.before.startswith("self.bytes += ")
+        each for each in generate_module_mutants("refjs.core.stream.store") if each.before.startswith("self.bytes += ")
     )
 
     rows = surveyed([grave, harmless], range(1, 2))
@@ -77,7 +77,9 @@ def test_mutant_that_hangs_is_killed_by_a_timeout(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("sim.mutants.coverage._SLOWDOWN_MAX", 0)
     monkeypatch.setattr("sim.mutants.coverage._GRACE_SECONDS", 0.001)
 
-    assert surveyed([generate_module_mutants("refjs.stream.duplicate_window")[0]], range(1, 2))[0].by == ("never ends",)
+    assert surveyed([generate_module_mutants("refjs.core.stream.duplicate_window")[0]], range(1, 2))[0].by == (
+        "never ends",
+    )
 
 
 def test_table_shows_triggered_and_killed_counts_per_scenario() -> None:
@@ -95,7 +97,7 @@ def test_table_shows_triggered_and_killed_counts_per_scenario() -> None:
 
 def test_a_sample_is_the_same_each_time() -> None:
     """A stable sample allows earlier results to be reused."""
-    names = [each.name for each in sample_mutants(["refjs.stream.duplicate_window"], 10)]
+    names = [each.name for each in sample_mutants(["refjs.core.stream.duplicate_window"], 10)]
 
     assert len({*names}) == len(names) == 10
-    assert names == [each.name for each in sample_mutants(["refjs.stream.duplicate_window"], 10)]
+    assert names == [each.name for each in sample_mutants(["refjs.core.stream.duplicate_window"], 10)]

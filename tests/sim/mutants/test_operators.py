@@ -38,7 +38,7 @@ def test_mutants_change_logic_but_not_assertions_or_messages() -> None:
 
 def test_every_mutant_is_distinct() -> None:
     """Names, identities and sources are unique, and each source compiles with unchanged line numbers."""
-    mutants, source = generate_module_mutants("refjs.stream.expiry"), module_source("refjs.stream.expiry")
+    mutants, source = generate_module_mutants("refjs.core.stream.expiry"), module_source("refjs.core.stream.expiry")
     texts = {source.with_edits([mutant.edit]) for mutant in mutants if mutant.edit}
 
     assert len({each.name for each in mutants}) == len({each.identity for each in mutants}) == len(texts) > 50
@@ -71,7 +71,7 @@ def test_every_equivalent_mutant_has_a_reason() -> None:
 
 def test_sample_depends_only_on_its_seed() -> None:
     """The same seed draws the same mutants, and another seed draws others. A sample is at most the whole set."""
-    module = "refjs.stream.duplicate_window"
+    module = "refjs.core.stream.duplicate_window"
 
     assert sample_mutants(module, 9, 1) == sample_mutants(module, 9, 1) != sample_mutants(module, 9, 2)
     assert sample_mutants(module, 0, 1) == sample_mutants(module, 5000, 2) == generate_module_mutants(module)

@@ -16,7 +16,7 @@ from types import CodeType
 
 import pytest
 
-from refjs.stream.duplicate_window import DuplicateWindow
+from refjs.core.stream.duplicate_window import DuplicateWindow
 from sim.bad_input import BadInputError
 from sim.mutants.campaign import scenario_for_patch
 from sim.mutants.patch import (
@@ -37,7 +37,7 @@ from tests.hunting.broken_rules import BROKEN
 
 PLANTED = [each for path in sorted(CATALOGUE.parent.glob("planted*.yaml")) for each in read_patches(path)]
 PATCHES = [*read_patches(CATALOGUE), *PLANTED, *BROKEN]
-WINDOW = "refjs.stream.duplicate_window"
+WINDOW = "refjs.core.stream.duplicate_window"
 APPENDING = {"module": WINDOW, "sound": "self.ages.append(msg_id)", "faulty": "pass"}
 SMALL = Source('''
 def total(one, other):

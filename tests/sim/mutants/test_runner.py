@@ -12,9 +12,13 @@ import pytest
 from sim.mutants.runner import main
 
 ROOT = Path(__file__).parents[3]
-HARMLESS = {"module": "refjs.raft.quorum", "sound": "len(self.peers) // 2 + 1", "faulty": "1 + len(self.peers) // 2"}
+HARMLESS = {
+    "module": "refjs.core.raft.quorum",
+    "sound": "len(self.peers) // 2 + 1",
+    "faulty": "1 + len(self.peers) // 2",
+}
 HARMFUL = {
-    "module": "refjs.replica.replica",
+    "module": "refjs.core.replica.replica",
     "sound": "assert num_pending == expected,",
     "faulty": "assert num_pending != expected,",
 }

@@ -6,9 +6,9 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.messages import GroupMessage, InterestHeartbeat
-from refjs.raft.messages import AppendEntries, Entry, EntryKind, Message, RequestVote, VoteReply
-from refjs.types.units import ServerId
+from refjs.core.cluster.messages import GroupMessage, InterestHeartbeat
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, Message, RequestVote, VoteReply
+from refjs.core.types.units import ServerId
 from sim.faults import BadWeather, Kill
 from sim.histories.records import Observed
 from sim.pictures.figures import holdings, logs

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim import faults as f
 from sim import load_plan
 from sim.checkers.verdict import CheckResult, Kind, format_violation, verdict_from_findings

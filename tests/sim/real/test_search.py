@@ -14,7 +14,7 @@ from random import Random
 import pytest
 
 from refjs.cli.main import main
-from refjs.types.rng import Rng
+from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.plans import actions as a

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.types.units import MILLISECOND
 from refjs.testing.route_proxy import Deliver, RouteRelay
 from refjs.testing.sockets import LOOPBACK, Connection, Poller
-from refjs.types.units import MILLISECOND
 from sim.clients.real_time import Live
 from sim.real.processes import RealHost, Supervisor
 from sim.world.world import World

@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
+from refjs.core.types.units import MINUTE, SECOND
 from refjs.testing.peer import RealServer
-from refjs.types.units import MINUTE, SECOND
 from sim.whatif.inputs import FILE_BYTES_MAX, read_stream_settings
 from sim.whatif.settings import BadSettingsError, Consumer, Provenance, Settings, format_short_duration
 from tests.support import toolchains

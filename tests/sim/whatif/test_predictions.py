@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.histories.history import History
 from sim.histories.records import Completed, Delivered, Ended, Invoked, Outcome
 from sim.whatif.failures import FAILURES, build_failure_plan

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from refjs.cli.main import main
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.histories.history import History
 from sim.histories.records import Completed, Delivered, Ended, Invoked, Outcome
 from sim.plans.actions import Work

@@ -9,10 +9,15 @@ import pytest
 from nacl.exceptions import BadSignatureError
 from nacl.signing import VerifyKey
 
-from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import read_account_jwt, read_activation_jwt, read_operator_jwt, read_user_jwt
-from refjs.account.claims.jwt import decode_jwt, encode_base64url, encode_jwt
-from refjs.account.config import JetStreamLimits, MapTarget, ResponseRule, ResponseType, SubjectRule
+from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.account.claims.claim_token import (
+    read_account_jwt,
+    read_activation_jwt,
+    read_operator_jwt,
+    read_user_jwt,
+)
+from refjs.core.account.claims.jwt import decode_jwt, encode_base64url, encode_jwt
+from refjs.core.account.config import JetStreamLimits, MapTarget, ResponseRule, ResponseType, SubjectRule
 from refjs.testing.identities import (
     JETSTREAM,
     UNLIMITED,

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.account.config import MappingConfig, MapTarget
-from refjs.account.mapping import find_mapping_error, make_mappings
-from refjs.types.rng import Rng
+from refjs.core.account.config import MappingConfig, MapTarget
+from refjs.core.account.mapping import find_mapping_error, make_mappings
+from refjs.core.types.rng import Rng
 
 _HALVES = MappingConfig("a", (MapTarget("b", 50), MapTarget("c", 30)))
 _CLUSTERS = MappingConfig("a", (MapTarget("b", 40, "X"), MapTarget("c", 100)))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import Permissions, ResponseRule, SubjectRule
-from refjs.account.permissions import CompiledPermissions
+from refjs.core.account.config import Permissions, ResponseRule, SubjectRule
+from refjs.core.account.permissions import CompiledPermissions
 
 
 @pytest.mark.req("PRO-PRM-006")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import AccountConfig, ServiceExport, ServiceImport, StreamExport, StreamImport
-from refjs.account.sharing_rules import find_import_export_errors, find_service_export, find_stream_export
+from refjs.core.account.config import AccountConfig, ServiceExport, ServiceImport, StreamExport, StreamImport
+from refjs.core.account.sharing_rules import find_import_export_errors, find_service_export, find_stream_export
 
 
 @pytest.mark.req("PRO-ACC-002")

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from refjs.api_json.backup import ConsumerBackup, decode_consumer_backup
+from refjs.core.api_json.backup import ConsumerBackup, decode_consumer_backup
 
 
 @pytest.mark.req("STR-RST-002")

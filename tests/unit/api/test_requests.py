@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.api_json.consumer_requests import decode_consumer_create, decode_consumer_pause
-from refjs.api_json.delivery_requests import PullDemand, decode_nak_delay, decode_pull_request
-from refjs.api_json.stream_config_request import decode_stream_config
-from refjs.api_json.stream_requests import (
+from refjs.core.api_json.consumer_requests import decode_consumer_create, decode_consumer_pause
+from refjs.core.api_json.delivery_requests import PullDemand, decode_nak_delay, decode_pull_request
+from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.api_json.stream_requests import (
     MessageGetRequest,
     PurgeRequest,
     decode_message_get,
     decode_purge,
     decode_stream_names,
 )
-from refjs.errors.table import INVALID_JSON, ApiError
-from refjs.types.config import DeliverPolicy, Discard, Placement
-from refjs.types.profile import DEFAULT, profile
-from refjs.types.units import SECOND
+from refjs.core.errors.table import INVALID_JSON, ApiError
+from refjs.core.types.config import DeliverPolicy, Discard, Placement
+from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.units import SECOND
 
 
 @pytest.mark.req("STR-API-006", "STR-API-007", "ERR-GEN-008")

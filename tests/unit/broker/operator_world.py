@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 from typing import final
 
-from refjs.account.claims.jwt import encode_base64url
-from refjs.account.config import SecurityConfig, TrustConfig
-from refjs.account.external_services import ClaimStore, ExternalServices, MemoryClaims
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.claims.jwt import encode_base64url
+from refjs.core.account.config import SecurityConfig, TrustConfig
+from refjs.core.account.external_services import ClaimStore, ExternalServices, MemoryClaims
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import SECOND
 from refjs.server.identity import ServerKeys
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
 from refjs.testing.identities import Key, account_key, account_token, operator_key, operator_token, user_key, user_token
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.units import SECOND
 
 NOW = EPOCH // SECOND
 """When the server starts, in seconds since the Unix epoch."""

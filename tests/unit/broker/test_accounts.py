@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from refjs.account.account import Account
-from refjs.account.config import GLOBAL, AccountConfig, AccountLimits, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.engine.accounts import Accounts, configured_accounts
-from refjs.engine.events import SecurityChanged
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
+from refjs.core.account.account import Account
+from refjs.core.account.config import GLOBAL, AccountConfig, AccountLimits, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.engine.accounts import Accounts, configured_accounts
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualClient, VirtualServer
 
 

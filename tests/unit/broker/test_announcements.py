@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced
 from refjs.testing.virtual import VirtualServer
 
 

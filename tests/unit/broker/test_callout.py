@@ -8,19 +8,19 @@ from typing import Any
 
 import pytest
 
-from refjs.account.claims.jwt import decode_base64url
-from refjs.account.claims.nkey import Role, is_public_key
-from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
-from refjs.account.external_services import ExternalServices
-from refjs.broker.monitoring.user_info import user_info_json
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.claims.jwt import decode_base64url
+from refjs.core.account.claims.nkey import Role, is_public_key
+from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.broker.monitoring.user_info import user_info_json
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from refjs.server.identity import ServerKeys
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
 from refjs.testing.identities import Key, account_key, account_token, token, user_key, user_token
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
 from tests.unit.broker.operator_world import NOW, VIOLATION, World, login
 
 Body = dict[str, Any]

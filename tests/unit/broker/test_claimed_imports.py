@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.external_services import MemoryClaims
-from refjs.engine.events import SecurityChanged
+from refjs.core.account.external_services import MemoryClaims
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.types.units import SECOND
 from refjs.testing.identities import Key, account_key, account_token, token, user_key, user_token
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import SECOND
 from tests.unit.broker.operator_world import NOW, World, login
 
 

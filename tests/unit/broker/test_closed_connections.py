@@ -8,7 +8,7 @@ import tracemalloc
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
 from refjs.testing.virtual import VirtualServer
 
 _CONNECT = (
@@ -60,7 +60,7 @@ def test_closed_connection_record_references_no_live_objects() -> None:
     gone = server.broker.clients.closed.list_oldest_first()[0]
     reachable = [getattr(gone, name) for name in dir(gone) if not name.startswith("__")]
 
-    assert {type(value).__module__ for value in reachable} <= {"builtins", "refjs.account.connection_kind"}
+    assert {type(value).__module__ for value in reachable} <= {"builtins", "refjs.core.account.connection_kind"}
 
 
 @pytest.mark.req("EVT-MON-010")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from refjs.engine.events import DeadlineReached
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.engine.options import BrokerOptions
 from refjs.testing.virtual import VirtualServer
 
 COUNT = 5000

@@ -5,9 +5,9 @@ from __future__ import annotations
 import bcrypt
 import pytest
 
-from refjs.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
-from refjs.broker.broker import Broker
-from refjs.engine.events import (
+from refjs.core.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.broker.broker import Broker
+from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
     ConnectionClosed,
@@ -20,13 +20,13 @@ from refjs.engine.events import (
     SecurityChanged,
     Send,
 )
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import ConnId
+from refjs.core.wire.leaf import LeafParser
+from refjs.core.wire.parser import Parser
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.testing.inprocess import InProcessServer
-from refjs.types.units import ConnId
-from refjs.wire.leaf import LeafParser
-from refjs.wire.parser import Parser
 from tests.support.raw_exchange import Answer, exchange
 
 HASH = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,
     Permissions,
@@ -20,10 +20,10 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.engine.events import LimitsChanged, SecurityChanged
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.events import LimitsChanged, SecurityChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MILLISECOND
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.call_counts import count_calls
 from tests.support.virtual_api import enter

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from refjs.account.claims.jwt import encode_base64url
-from refjs.engine.events import CloseConnection, Effect, LeafOpened, LeafReceived, Send
+from refjs.core.account.claims.jwt import encode_base64url
+from refjs.core.engine.events import CloseConnection, Effect, LeafOpened, LeafReceived, Send
+from refjs.core.types.units import MINUTE, SECOND, ConnId
+from refjs.core.wire.operations import Connect, Pong
 from refjs.testing.identities import UNLIMITED, Key, user_key
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import MINUTE, SECOND, ConnId
-from refjs.wire.operations import Connect, Pong
 from tests.unit.broker.operator_world import NOW, World, login, someone
 
 LEAF = ConnId(900)

@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, MappingConfig, MapTarget, SecurityConfig, UserConfig
-from refjs.engine.leaf_options import LeafRemoteOptions
-from refjs.types.units import SECOND
+from refjs.core.account.config import (
+    AccountConfig,
+    JetStreamLimits,
+    MappingConfig,
+    MapTarget,
+    SecurityConfig,
+    UserConfig,
+)
+from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.types.units import SECOND
 from tests.support.leafnode_net import Client, Net, Server, crossed
 
 

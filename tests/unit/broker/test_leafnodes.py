@@ -7,7 +7,7 @@ from itertools import permutations
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,
     Permissions,
@@ -15,9 +15,9 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.engine.events import SecurityChanged
-from refjs.engine.leaf_options import LeafRemoteOptions
-from refjs.types.units import MINUTE, SECOND
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.types.units import MINUTE, SECOND
 from tests.support.leafnode_net import OF_LEAF_PORT, End, Net, Server, crossed
 
 pytestmark = pytest.mark.req("LEAF-OPS-001")

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.account.verdict import Admitted, LoginRefused, Undecided, Verdict
-from refjs.engine.connection import Connection
-from refjs.engine.events import DeadlineReached, LimitsChanged
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.account.verdict import Admitted, LoginRefused, Undecided, Verdict
+from refjs.core.engine.connection import Connection
+from refjs.core.engine.events import DeadlineReached, LimitsChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import SECOND
+from refjs.core.wire.connect import ConnectOptions
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import SECOND
-from refjs.wire.connect import ConnectOptions
 
 TWO_ACCOUNTS = SecurityConfig(
     accounts=(

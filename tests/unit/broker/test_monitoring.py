@@ -6,13 +6,13 @@ import json
 
 import pytest
 
-from refjs.account.config import GLOBAL
-from refjs.broker.monitoring.events import next_statsz_time
-from refjs.broker.monitoring.page_source import format_ratio, format_seconds, format_time_span
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import GLOBAL
+from refjs.core.broker.monitoring.events import next_statsz_time
+from refjs.core.broker.monitoring.page_source import format_ratio, format_seconds, format_time_span
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.json_members import indent_json
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.json_members import indent_json
-from refjs.types.units import MILLISECOND, SECOND
 
 HOUR = 3600 * SECOND
 

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from refjs.account.config import TrustConfig
+from refjs.core.account.config import TrustConfig
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import SECOND
 from refjs.testing.identities import operator_key, operator_token
-from refjs.types.time_text import format_time
-from refjs.types.units import SECOND
 from tests.unit.broker.operator_world import NOW, World
 
 

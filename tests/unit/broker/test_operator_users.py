@@ -6,9 +6,10 @@ import json
 
 import pytest
 
-from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.permission_errors import find_permission_errors
-from refjs.account.config import Permissions, SubjectRule, TrustConfig
+from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.account.claims.permission_errors import find_permission_errors
+from refjs.core.account.config import Permissions, SubjectRule, TrustConfig
+from refjs.core.types.units import HOUR, SECOND
 from refjs.testing.identities import (
     UNLIMITED,
     Key,
@@ -20,7 +21,6 @@ from refjs.testing.identities import (
     user_key,
     user_token,
 )
-from refjs.types.units import HOUR, SECOND
 from tests.unit.broker.operator_world import NOW, World, enters, login, someone
 
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
-from refjs.account.claims.jwt import decode_base64url
-from refjs.account.claims.nkey import decode_public_key
-from refjs.account.config import (
+from refjs.core.account.claims.jwt import decode_base64url
+from refjs.core.account.claims.nkey import decode_public_key
+from refjs.core.account.config import (
     AccountConfig,
     CalloutConfig,
     SecurityConfig,
@@ -17,8 +17,8 @@ from refjs.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.account.crypto import Crypto
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.crypto import Crypto
+from refjs.core.engine.options import BrokerOptions
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.testing.identities import account_key, user_key
 from refjs.testing.virtual import VirtualServer

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
     LatencyConfig,
@@ -19,10 +19,10 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.engine.events import SecurityChanged
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MINUTE
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import MINUTE
 from tests.support.virtual_api import enter
 
 _A = AccountConfig(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     SecurityConfig,
     ServiceExport,
@@ -16,10 +16,10 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.engine.events import DeadlineReached
-from refjs.engine.leaf_options import LeafRemoteOptions
-from refjs.engine.router import RouteTo
-from refjs.types.message import Message
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.engine.router import RouteTo
+from refjs.core.types.message import Message
 from tests.support.leafnode_net import End, Net, Server
 
 _SHARED = SecurityConfig(

@@ -7,8 +7,8 @@ import weakref
 
 import pytest
 
-from refjs.engine.timers import Timer, Timers
-from refjs.types.units import MINUTE, SECOND, Nanos
+from refjs.core.engine.timers import Timer, Timers
+from refjs.core.types.units import MINUTE, SECOND, Nanos
 
 
 class Sleeper:

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from refjs.account.config import AccountConfig, Permissions, SecurityConfig, SubjectRule, UserConfig
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import AccountConfig, Permissions, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.virtual_api import ask, enter, received
 
 _ONLY_FOO = Permissions(publish=SubjectRule(("foo", "open")))

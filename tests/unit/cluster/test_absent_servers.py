@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from refjs.cluster.events import Retiring
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.engine.router import RouteTo
-from refjs.types.units import SECOND
+from refjs.core.cluster.events import Retiring
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.engine.router import RouteTo
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 STREAM = "/S-"

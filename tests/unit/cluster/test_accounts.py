@@ -6,11 +6,18 @@ import json
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, Permissions, SecurityConfig, SubjectRule, UserConfig
-from refjs.replica.metadata_entries import AssignStream, read_assignments
-from refjs.types.config import StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.units import SECOND
+from refjs.core.account.config import (
+    AccountConfig,
+    JetStreamLimits,
+    Permissions,
+    SecurityConfig,
+    SubjectRule,
+    UserConfig,
+)
+from refjs.core.replica.metadata_entries import AssignStream, read_assignments
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.units import SECOND
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.call_counts import count_calls
 from tests.support.cluster_net import LATENCY, Client, cluster

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.engine.events import LimitsChanged
-from refjs.engine.server_quota import JetStreamBounds
-from refjs.types.peer_id import peer_id
-from refjs.types.units import MINUTE, SECOND
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.engine.events import LimitsChanged
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.types.peer_id import peer_id
+from refjs.core.types.units import MINUTE, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 SECURITY: Final = SecurityConfig(

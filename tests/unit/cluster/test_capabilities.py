@@ -7,15 +7,15 @@ from typing import get_args
 
 import pytest
 
-from refjs.cluster.events import PeerFound, PeerLost
-from refjs.cluster.hello import Hello, incompatibility_reason, parse_hello
-from refjs.consumer.entries import ConsumerEntry
-from refjs.engine.cluster_view import ClusterView
-from refjs.replica.entries import GroupEntry
-from refjs.replica.metadata_entries import MetaEntry
-from refjs.types.capability import ALL_CAPABILITIES, Capability
-from refjs.types.units import ServerId
-from refjs.wire import headers
+from refjs.core.cluster.events import PeerFound, PeerLost
+from refjs.core.cluster.hello import Hello, incompatibility_reason, parse_hello
+from refjs.core.consumer.entries import ConsumerEntry
+from refjs.core.engine.cluster_view import ClusterView
+from refjs.core.replica.entries import GroupEntry
+from refjs.core.replica.metadata_entries import MetaEntry
+from refjs.core.types.capability import ALL_CAPABILITIES, Capability
+from refjs.core.types.units import ServerId
+from refjs.core.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
 
 FORMAT = Capability.STORE_FORMAT_4

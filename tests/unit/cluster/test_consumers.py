@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from refjs.engine.events import DeadlineReached
-from refjs.types.units import SECOND
-from refjs.wire.client import MsgReceived
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.types.units import SECOND
+from refjs.core.wire.client import MsgReceived
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, stocked_cluster
 
 TRAVEL = 8 * LATENCY

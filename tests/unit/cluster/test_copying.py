@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
 R3: Final = {"num_replicas": 3}

@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from refjs.cluster.detached import DetachedMember
-from refjs.engine.events import ConnectionOpened, DeadlineReached, Event, Received, Send
-from refjs.engine.options import BrokerOptions
-from refjs.storage.cipher import NoKeys
-from refjs.storage.disk import Disk, DiskError
-from refjs.types.log_line import LogLine
-from refjs.types.units import SECOND, ConnId, Nanos
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived
-from refjs.wire.parser import Parser
+from refjs.core.cluster.detached import DetachedMember
+from refjs.core.engine.events import ConnectionOpened, DeadlineReached, Event, Received, Send
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.cipher import NoKeys
+from refjs.core.storage.disk import Disk, DiskError
+from refjs.core.types.log_line import LogLine
+from refjs.core.types.units import SECOND, ConnId, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived
+from refjs.core.wire.parser import Parser
 from tests.support.cluster_net import ClusterNet, cluster
 from tests.support.failing_disk import FailingDisk
 

@@ -6,12 +6,12 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from refjs.server.machine.encryption import AES, CHACHA, ConfiguredKeys
-from refjs.storage.cipher import Keyring, NoKeys, WrongKey
-from refjs.storage.memory import MemoryDisk
-from refjs.types.units import SECOND
-from refjs.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
 from tests.support.failing_disk import FailingDisk
 

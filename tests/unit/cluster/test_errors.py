@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage
-from refjs.types.units import SECOND
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 TAGS = {"n1": ["all", "a", "one"], "n2": ["all", "a"], "n3": ["all", "b"]}

@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.conform.generator.faulty_requests import REQUESTS
-from refjs.wire import headers
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
 
 SECURITY: Final = SecurityConfig(

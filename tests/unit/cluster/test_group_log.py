@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from refjs.cluster.group import Group, GroupLog
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import NullStore, Recovered
-from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
-from refjs.raft.node import Raft
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.group import Group, GroupLog
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import NullStore, Recovered
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 
 A, B = ServerId("a"), ServerId("b")
 LAZY = RaftRules(vote_before_sync=True, ack_before_sync=True)

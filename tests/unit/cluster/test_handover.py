@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
     SecurityConfig,
@@ -16,13 +16,13 @@ from refjs.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.cluster.events import PeerFound, Retiring
-from refjs.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
-from refjs.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
-from refjs.cluster.paused_input import BYTES_MAX
-from refjs.engine.events import ConnectionOpened
-from refjs.types.capability import REQUIRED_CAPABILITIES
-from refjs.types.units import MILLISECOND, SECOND, ConnId, ServerId
+from refjs.core.cluster.events import PeerFound, Retiring
+from refjs.core.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
+from refjs.core.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
+from refjs.core.cluster.paused_input import BYTES_MAX
+from refjs.core.engine.events import ConnectionOpened
+from refjs.core.types.capability import REQUIRED_CAPABILITIES
+from refjs.core.types.units import MILLISECOND, SECOND, ConnId, ServerId
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
 STREAM: Final = "/S-"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.account import Account
-from refjs.account.config import GLOBAL
-from refjs.account.subscription import Subscription
-from refjs.cluster.events import SendPeer
-from refjs.cluster.interest import SILENCE_MAX, ClusterInterest
-from refjs.cluster.messages import (
+from refjs.core.account.account import Account
+from refjs.core.account.config import GLOBAL
+from refjs.core.account.subscription import Subscription
+from refjs.core.cluster.events import SendPeer
+from refjs.core.cluster.interest import SILENCE_MAX, ClusterInterest
+from refjs.core.cluster.messages import (
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
     PeerMessage,
 )
-from refjs.engine.router import RouteTo
-from refjs.types.units import SECOND, ServerId
-from refjs.wire import client as wire
+from refjs.core.engine.router import RouteTo
+from refjs.core.types.units import SECOND, ServerId
+from refjs.core.wire import client as wire
 from tests.support.cluster_net import EPOCH, LATENCY, NO_RESPONDERS, Client, ClusterNet, cluster
 
 TRAVEL = 4 * LATENCY

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced
-from refjs.types.units import SECOND
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import cluster
 
 

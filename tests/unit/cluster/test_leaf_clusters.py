@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     SecurityConfig,
     ServiceExport,
@@ -17,13 +17,13 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.cluster import codec
-from refjs.cluster.events import PeerFound
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced
-from refjs.types.capability import REQUIRED_CAPABILITIES
-from refjs.types.units import MILLISECOND, ServerId
-from refjs.wire import headers
+from refjs.core.cluster import codec
+from refjs.core.cluster.events import PeerFound
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced
+from refjs.core.types.capability import REQUIRED_CAPABILITIES
+from refjs.core.types.units import MILLISECOND, ServerId
+from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.scripted_links import hub_of, leaf_of
 

@@ -7,11 +7,11 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage
-from refjs.engine.server_quota import JetStreamBounds
-from refjs.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.types.units import MILLISECOND, MINUTE, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 
 STREAM: Final = "/S-"

@@ -7,11 +7,11 @@ from functools import partial
 
 import pytest
 
-from refjs.cluster.logs import GROUPS_MAX, META, EarlyVotes
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.raft.config import RaftRules
-from refjs.raft.messages import RequestVote, VoteReply
-from refjs.types.units import MILLISECOND, SECOND, ServerId
+from refjs.core.cluster.logs import GROUPS_MAX, META, EarlyVotes
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.raft.config import RaftRules
+from refjs.core.raft.messages import RequestVote, VoteReply
+from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from tests.support.cluster_net import cluster
 
 

@@ -7,11 +7,11 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage
-from refjs.raft.config import RaftRules
-from refjs.types.units import MILLISECOND, MINUTE, SECOND, Nanos, ServerId
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.raft.config import RaftRules
+from refjs.core.types.units import MILLISECOND, MINUTE, SECOND, Nanos, ServerId
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 TAGS = {name: [tag, f"only-{name}"] for name, tag in zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True)}

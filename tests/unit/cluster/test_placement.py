@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.messages import ServerStatus
-from refjs.cluster.placement import Candidate, Spread, choose, unique_tag_of
-from refjs.errors.table import INSUFFICIENT_RESOURCES, ApiError
-from refjs.types.config import Placement, StreamConfig
-from refjs.types.units import ServerId
+from refjs.core.cluster.messages import ServerStatus
+from refjs.core.cluster.placement import Candidate, Spread, choose, unique_tag_of
+from refjs.core.errors.table import INSUFFICIENT_RESOURCES, ApiError
+from refjs.core.types.config import Placement, StreamConfig
+from refjs.core.types.units import ServerId
 
 ANYHOW = Spread()
 

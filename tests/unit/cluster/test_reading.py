@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from refjs.types.units import SECOND
-from refjs.wire import headers
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from tests.support.cluster_net import cluster
 
 

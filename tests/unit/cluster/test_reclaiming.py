@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster import group_bodies
-from refjs.cluster.group_bodies import GroupBodies
-from refjs.types.units import SECOND
+from refjs.core.cluster import group_bodies
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import cluster
 
 pytestmark = pytest.mark.long  # The test patches the core, which a compiled core does not allow.

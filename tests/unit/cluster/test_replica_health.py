@@ -7,15 +7,15 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.group import Group
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import HardState, NullStore, Recovered
-from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
-from refjs.raft.node import Raft
-from refjs.storage.disk import DiskError
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.storage.disk import DiskError
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 from tests.tools.tidy import ROOT
 
 ME, OTHER = ServerId("a"), ServerId("b")

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.real_backup import BACKUP
 

@@ -9,12 +9,12 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.events import PeerFound, PeerLost
-from refjs.cluster.messages import GroupMessage
-from refjs.raft.messages import TimeoutNow
-from refjs.types.capability import ALL_CAPABILITIES, Capability
-from refjs.types.units import MILLISECOND, SECOND, ServerId
-from refjs.wire import headers
+from refjs.core.cluster.events import PeerFound, PeerLost
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.raft.messages import TimeoutNow
+from refjs.core.types.capability import ALL_CAPABILITIES, Capability
+from refjs.core.types.units import MILLISECOND, SECOND, ServerId
+from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 pytestmark = pytest.mark.req("CLU-CON-002")

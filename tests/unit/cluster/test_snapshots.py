@@ -7,14 +7,14 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.group_bodies import GroupBodies
-from refjs.replica.replica import Replica
-from refjs.storage.memory import MemoryDisk
-from refjs.stream import paging
-from refjs.stream.entries import DeleteMessage, Publish
-from refjs.types.config import StorageKind, StreamConfig
-from refjs.types.profile import DEFAULT
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.stream import paging
+from refjs.core.stream.entries import DeleteMessage, Publish
+from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 KIB: Final = 1 << 10

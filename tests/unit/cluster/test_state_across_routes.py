@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
     SecurityConfig,
@@ -15,10 +15,10 @@ from refjs.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.cluster.events import PeerFound
-from refjs.engine.events import SecurityChanged
-from refjs.types.capability import Capability
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.events import PeerFound
+from refjs.core.engine.events import SecurityChanged
+from refjs.core.types.capability import Capability
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.unit.cluster.test_advisories import SECURITY
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from refjs.cluster.messages import GroupMessage
-from refjs.raft.messages import AppendEntries
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import headers
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.raft.messages import AppendEntries
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import headers
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
 TRAVEL = 6 * LATENCY

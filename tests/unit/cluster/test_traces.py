@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     Permissions,
     SecurityConfig,
@@ -18,12 +18,12 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.cluster.events import PeerFound
-from refjs.engine.message_trace import NOT_FOLLOWED, NOT_SUPPORTED, SUBSCRIBE_DENIED
-from refjs.types.capability import REQUIRED_CAPABILITIES
-from refjs.types.units import MILLISECOND, ServerId
-from refjs.wire import client as wire
-from refjs.wire import headers
+from refjs.core.cluster.events import PeerFound
+from refjs.core.engine.message_trace import NOT_FOLLOWED, NOT_SUPPORTED, SUBSCRIBE_DENIED
+from refjs.core.types.capability import REQUIRED_CAPABILITIES
+from refjs.core.types.units import MILLISECOND, ServerId
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.scripted_links import leaf_of
 

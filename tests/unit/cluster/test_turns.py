@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from refjs.cluster.events import PeerReceived, SendPeer, SyncsDone
-from refjs.cluster.messages import GroupMessage
-from refjs.engine.events import SyncDisk
-from refjs.raft.messages import AppendAccepted, AppendEntries
-from refjs.types.units import MILLISECOND
+from refjs.core.cluster.events import PeerReceived, SendPeer, SyncsDone
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.engine.events import SyncDisk
+from refjs.core.raft.messages import AppendAccepted, AppendEntries
+from refjs.core.types.units import MILLISECOND
 from tests.support.cluster_net import stocked_cluster
 
 

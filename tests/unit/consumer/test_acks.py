@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.consumer.consumer import Consumer, Start
-from refjs.consumer.entries import Acknowledge, AdvanceTime, ExhaustDeliveries, InProgress, Nak, Requeue
-from refjs.types.config import AckPolicy, ConsumerConfig
-from refjs.types.units import SECOND, Seq
+from refjs.core.consumer.consumer import Consumer, Start
+from refjs.core.consumer.entries import Acknowledge, AdvanceTime, ExhaustDeliveries, InProgress, Nak, Requeue
+from refjs.core.types.config import AckPolicy, ConsumerConfig
+from refjs.core.types.units import SECOND, Seq
 from tests.unit.consumer.test_reset import consumer_at, deliver
 
 

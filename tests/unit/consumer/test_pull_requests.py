@@ -7,12 +7,12 @@ import json
 import pytest
 
 from refjs import reference
-from refjs.api_json.delivery_requests import PullDemand
-from refjs.jetstream.consumers.pull_requests import refusal_of
+from refjs.core.api_json.delivery_requests import PullDemand
+from refjs.core.jetstream.consumers.pull_requests import refusal_of
+from refjs.core.types.config import ConsumerConfig, PriorityPolicy
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.config import ConsumerConfig, PriorityPolicy
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.consumer.consumer import Consumer
-from refjs.consumer.entries import ExhaustDeliveries
-from refjs.types.message import StoredMessage
-from refjs.types.units import SECOND, Seq
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.consumer.entries import ExhaustDeliveries
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import SECOND, Seq
 from tests.unit.consumer.test_reset import consumer_at, deliver
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.consumer.consumer import Applied, Consumer, Start
-from refjs.consumer.entries import Acknowledge, AdvanceTime, Deliver, ExhaustDeliveries, Nak, Reset, Skip
-from refjs.types.config import AckPolicy, ConsumerConfig
-from refjs.types.units import SECOND, Seq
+from refjs.core.consumer.consumer import Applied, Consumer, Start
+from refjs.core.consumer.entries import Acknowledge, AdvanceTime, Deliver, ExhaustDeliveries, Nak, Reset, Skip
+from refjs.core.types.config import AckPolicy, ConsumerConfig
+from refjs.core.types.units import SECOND, Seq
 
 
 def consumer_at(start: Seq = 1) -> Consumer:

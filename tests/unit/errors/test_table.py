@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from refjs.errors import table
-from refjs.errors.table import ApiError
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
 
 CATALOGUE = Path(__file__).parents[3] / "docs" / "spec" / "errors.md"
 ROW = re.compile(

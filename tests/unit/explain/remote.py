@@ -6,12 +6,12 @@ from collections.abc import Callable
 from typing import Any
 
 from refjs.conform.link import Arrival, Link
+from refjs.core.types.units import SECOND, Nanos
 from refjs.examine.examination import Report, answer_or_list_problems, listen_and_collect_facts
 from refjs.examine.live_facts import LiveFacts
 from refjs.examine.monitoring import Monitoring
 from refjs.examine.reader import Reader, Settings
 from refjs.explain import Question
-from refjs.types.units import SECOND, Nanos
 from tests.unit.explain.scene import Scene
 
 

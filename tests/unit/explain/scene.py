@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import MsgReceived
 from refjs.explain import Decision, Question, Recorder, explain
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import MsgReceived
 from tests.support.virtual_api import received
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.core.types.units import SECOND
 from refjs.explain import Decision, Question, explain
 from refjs.explain.facts import RECENT_MAX
-from refjs.types.units import SECOND
 from tests.support.virtual_api import received
 from tests.unit.explain.remote import Remote
 from tests.unit.explain.scene import Scene

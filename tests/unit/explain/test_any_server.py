@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 import refjs.explain
-from refjs.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.control import operations
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.explain import Question, QuestionError, explain
 from refjs.explain.causes import RANKS, SEVERITIES, Symptom
 from refjs.explain.fixes import format_command
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import received
 from tests.unit.explain.remote import Remote
 from tests.unit.explain.scene import Scene

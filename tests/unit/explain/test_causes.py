@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 import refjs.explain
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
 from refjs.explain import Question, QuestionError, Recorder, explain, overview, record, suspicious
-from refjs.types.time_text import format_time
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import received
 from tests.unit.explain.scene import Scene
 

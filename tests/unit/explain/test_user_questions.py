@@ -8,12 +8,12 @@ from collections.abc import Iterator
 import nats
 import pytest
 
-from refjs.account.config import AccountConfig, Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.control import Control, LocalHub
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import AccountConfig, Permissions, SecurityConfig, SubjectRule, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.explain import Decision, Question, QuestionError, explain, suspicious
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.unit.explain.scene import Scene
 
 LOCKED = UserConfig("locked", "x", permissions=Permissions(subscribe=SubjectRule(allow=("orders.>",))))

@@ -6,12 +6,12 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.profile import profile
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualServer
-from refjs.types.profile import profile
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 10_500

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.jetstream.consumers.reply_subjects import parse_ack_subject
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, received
 
 

@@ -7,18 +7,18 @@ from typing import Final
 
 import pytest
 
-from refjs.replica.entries import Adopt, GroupCodec, RestorePart
-from refjs.replica.replica import Replica
-from refjs.storage import archive, s2
-from refjs.storage.memory import MemoryDisk
+from refjs.core.replica.entries import Adopt, GroupCodec, RestorePart
+from refjs.core.replica.replica import Replica
+from refjs.core.storage import archive, s2
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.config import StreamConfig
-from refjs.types.message import StoredMessage
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.real_backup import BACKUP
 from tests.support.virtual_api import ask, connect, received
 

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.virtual_api import ask
 
 

@@ -8,12 +8,12 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.profile import DEFAULT, profile
-from refjs.wire import client as wire
-from refjs.wire import headers
 
 _LIMIT: Final = 300
 

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import SECOND
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.time_text import format_time
-from refjs.types.units import SECOND
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.call_counts import count_calls
 

@@ -8,12 +8,12 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.events import DeadlineReached, Stopping
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.events import DeadlineReached, Stopping
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.profile import profile
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.profile import profile
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 _INBOX: Final = b"in"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.core.types.units import MILLISECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 

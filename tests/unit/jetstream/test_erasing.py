@@ -9,11 +9,11 @@ from typing import Final
 
 import pytest
 
-from refjs.storage.memory import MemoryDisk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.virtual_api import ask, connect
 
 SECRET: Final = b"the secret of somebody who wants to be forgotten"

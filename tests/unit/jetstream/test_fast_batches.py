@@ -8,9 +8,9 @@ from typing import Final
 
 import pytest
 
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.wire import client as wire
-from refjs.wire import headers
 
 _CONNECT: Final = wire.connect(b'{"verbose":false,"pedantic":false,"headers":true}')
 _KNOWN: Final = headers.build(b"", [(b"Nats-Msg-Id", b"known")])

@@ -7,10 +7,10 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.wire import client as wire
 from tests.support.real_backup import BACKUP
 
 KIB: Final = 1 << 10

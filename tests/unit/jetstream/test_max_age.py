@@ -6,10 +6,10 @@ from typing import Final
 
 import pytest
 
-from refjs.storage.memory import MemoryDisk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 _CONFIG: Final = {"name": "S", "subjects": ["s"], "storage": "memory", "max_age": 700 * MILLISECOND}

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
     SecurityConfig,
@@ -14,13 +14,13 @@ from refjs.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.account.subscription import Subscription
-from refjs.engine.backlog import SHORT_CHAIN, Backlog
-from refjs.engine.options import BrokerOptions
-from refjs.engine.timers import Timers
+from refjs.core.account.subscription import Subscription
+from refjs.core.engine.backlog import SHORT_CHAIN, Backlog
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.timers import Timers
+from refjs.core.types.message import Message
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.message import Message
-from refjs.wire import client as wire
 from tests.support.message_loops import ENDLESS_PULL, LOOPS
 from tests.support.virtual_api import ask, connect, enter, received
 

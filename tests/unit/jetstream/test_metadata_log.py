@@ -6,16 +6,16 @@ from typing import Final, final
 
 import pytest
 
-from refjs.replica.metadata_entries import AssignStream, MetadataCodec, RemoveStream
+from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, RemoveStream
+from refjs.core.storage.cipher import Keyring, NoKeys
+from refjs.core.storage.disk import Disk, DiskError
+from refjs.core.storage.log import DurableLog
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.log_line import Level
+from refjs.core.types.plain import encode_config
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
-from refjs.storage.cipher import Keyring, NoKeys
-from refjs.storage.disk import Disk, DiskError
-from refjs.storage.log import DurableLog
-from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.config import StreamConfig
-from refjs.types.log_line import Level
-from refjs.types.plain import encode_config
 from tests.support.failing_disk import FailingDisk
 from tests.support.virtual_api import ask, connect
 

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import EPOCH, VirtualServer
-from refjs.types.time_text import format_time
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
 
 
 @pytest.mark.req("CON-PAU-002", "CON-PAU-003", "EVT-ADV-004")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.replica.entries import GroupCodec, RestorePart
-from refjs.replica.replica import Replica
-from refjs.stream.copied import MIRROR, Copied, Unexpected
-from refjs.stream.entries import Publish
-from refjs.stream.origins import source_key, with_source_header
-from refjs.types.config import StreamConfig, StreamSource, SubjectTransform
-from refjs.types.profile import DEFAULT
+from refjs.core.replica.entries import GroupCodec, RestorePart
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.copied import MIRROR, Copied, Unexpected
+from refjs.core.stream.entries import Publish
+from refjs.core.stream.origins import source_key, with_source_header
+from refjs.core.types.config import StreamConfig, StreamSource, SubjectTransform
+from refjs.core.types.profile import DEFAULT
 
 SOURCES = [
     StreamSource("O"),

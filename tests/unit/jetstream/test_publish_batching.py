@@ -6,8 +6,8 @@ import json
 
 import pytest
 
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 

@@ -6,14 +6,14 @@ import json
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import BatchLimits, JetStreamBounds
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import BatchLimits, JetStreamBounds
+from refjs.core.types.profile import profile
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.reference import SECOND, ApiError, PubAck, StreamConfig
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.profile import profile
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.real_backup import BACKUP
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
@@ -124,7 +124,7 @@ def test_a_logged_batch_that_increments_a_delete_marker_is_applied(
     monkeypatch: pytest.MonkeyPatch, subjects: str, reply: object
 ) -> None:
     """An older log can contain such a batch, and a marker can be committed after the leader has checked one."""
-    monkeypatch.setattr("refjs.jetstream.streams.batch_entries.check_counters", lambda _stream, _messages: None)
+    monkeypatch.setattr("refjs.core.jetstream.streams.batch_entries.check_counters", lambda _stream, _messages: None)
     assert _increment_in_batch(_counter_with_marker(), subjects) == reply
 
 

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.profile import profile
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.profile import profile
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.support.cluster_net import cluster
 from tests.support.virtual_api import ask, connect, received
 

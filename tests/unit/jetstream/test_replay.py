@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client as wire
 from refjs.reference import ConsumerConfig, PullRequest
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND, SECOND, Nanos
-from refjs.wire import client as wire
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
 GAPS: tuple[Nanos, ...] = (0, 500 * MILLISECOND, 3 * SECOND, MILLISECOND // 2)

@@ -16,13 +16,13 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.wire import client as wire
 from refjs.core_build import COMPILED
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
 from refjs.server.machine.files import FileDisk
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
 from tests.support.cluster_net import cluster
 from tests.support.work import lines_run, runs_by_line
 

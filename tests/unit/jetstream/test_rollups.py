@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.virtual_api import ask, connect, received
 
 

@@ -8,15 +8,15 @@ from typing import Final, final
 
 import pytest
 
-from refjs.account.external_services import ExternalServices
-from refjs.storage.memory import MemoryDisk
-from refjs.stream.cron import parse_cron, utc_offset
+from refjs.core.account.external_services import ExternalServices
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.stream.cron import parse_cron, utc_offset
+from refjs.core.types.time_text import format_time, parse_time
+from refjs.core.types.units import HOUR, MILLISECOND, SECOND, Nanos
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.time_text import format_time, parse_time
-from refjs.types.units import HOUR, MILLISECOND, SECOND, Nanos
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
 
 START: Final = EPOCH // SECOND * SECOND
 """A whole second."""

@@ -6,13 +6,13 @@ from typing import Final
 
 import pytest
 
-from refjs.jetstream.backups.backup_content import BackupReader
-from refjs.jetstream.consumers.reply_subjects import parse_ack_subject
-from refjs.storage import archive, s2
-from refjs.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED, LAST_START
-from refjs.types.config import StreamConfig
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.jetstream.backups.backup_content import BackupReader
+from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
+from refjs.core.storage import archive, s2
+from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED, LAST_START
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from tests.unit.jetstream.test_sources import Origin
 from tests.unit.jetstream.test_stream_rules import Asker
 

@@ -8,12 +8,12 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.engine.events import DeadlineReached
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.types.message import Message
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.message import Message
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
 
 CONNECT: Final = b'CONNECT {"headers":true,"verbose":false}\r\n'
 ELSEWHERE: Final = {"api": "FAKE.API", "deliver": ""}

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import pytest
 
+from refjs.core.types.time_text import format_time
+from refjs.core.types.units import SECOND
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.time_text import format_time
-from refjs.types.units import SECOND
-from refjs.wire.client import ClientParser, MsgReceived
 
 CONNECT: Final = b'CONNECT {"headers":true,"verbose":false}\r\nSUB r 1\r\n'
 

@@ -6,14 +6,14 @@ from typing import Final
 
 import pytest
 
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import DiskStore, HardState, NullStore, Recovered
-from refjs.raft.messages import AppendEntries, RequestVote, VoteReply
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.storage.memory import MemoryDisk
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import DiskStore, HardState, NullStore, Recovered
+from refjs.core.raft.messages import AppendEntries, RequestVote, VoteReply
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.failing_disk import FailingDisk
 from tests.support.raft_net import Net
 

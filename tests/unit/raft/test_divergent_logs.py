@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.raft.durable_state import DiskStore, HardState
-from refjs.raft.messages import AppendRejected, Entry, EntryKind, InstallSnapshot
-from refjs.raft.node import Raft
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.durable_state import DiskStore, HardState
+from refjs.core.raft.messages import AppendRejected, Entry, EntryKind, InstallSnapshot
+from refjs.core.raft.node import Raft
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")

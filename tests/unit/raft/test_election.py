@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import HardState, NullStore, Recovered
-from refjs.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, TimeoutNow, VoteReply
-from refjs.raft.node import Raft
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, TimeoutNow, VoteReply
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")

@@ -6,9 +6,9 @@ from typing import Final
 
 import pytest
 
-from refjs.raft.messages import AppendEntries, InstallSnapshot, Message
-from refjs.raft.progress import Mode
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.messages import AppendEntries, InstallSnapshot, Message
+from refjs.core.raft.progress import Mode
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")

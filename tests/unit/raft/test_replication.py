@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import HardState, NullStore, Recovered
-from refjs.raft.messages import (
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRejected,
@@ -16,11 +16,11 @@ from refjs.raft.messages import (
     EntryKind,
     InstallSnapshot,
 )
-from refjs.raft.node import Raft
-from refjs.raft.progress import Mode
-from refjs.raft.state import Role
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, ServerId
+from refjs.core.raft.node import Raft
+from refjs.core.raft.progress import Mode
+from refjs.core.raft.state import Role
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")

@@ -6,14 +6,22 @@ from typing import Final
 
 import pytest
 
-from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import NullStore, Recovered
-from refjs.raft.encoding import encode
-from refjs.raft.messages import AppendAccepted, InstallSnapshot, Members, Message, RequestVote, Snapshot, SnapshotHeld
-from refjs.raft.node import Raft
-from refjs.raft.progress import Mode
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, Nanos, ServerId
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import NullStore, Recovered
+from refjs.core.raft.encoding import encode
+from refjs.core.raft.messages import (
+    AppendAccepted,
+    InstallSnapshot,
+    Members,
+    Message,
+    RequestVote,
+    Snapshot,
+    SnapshotHeld,
+)
+from refjs.core.raft.node import Raft
+from refjs.core.raft.progress import Mode
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, Nanos, ServerId
 from tests.support.raft_net import Net
 
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")

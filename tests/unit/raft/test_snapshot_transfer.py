@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.raft.messages import Members, Snapshot
-from refjs.raft.snapshot_transfer import SnapshotTransfer
+from refjs.core.raft.messages import Members, Snapshot
+from refjs.core.raft.snapshot_transfer import SnapshotTransfer
 
 
 @pytest.mark.req("CLU-REC-001")

@@ -7,11 +7,11 @@ from typing import Final
 
 import pytest
 
-from refjs.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, DiskStore, HardState, Recovered
-from refjs.raft.messages import Entry, EntryKind, Members, Snapshot
-from refjs.storage.disk import DiskError
-from refjs.storage.memory import MemoryDisk
-from refjs.types.units import ServerId
+from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, DiskStore, HardState, Recovered
+from refjs.core.raft.messages import Entry, EntryKind, Members, Snapshot
+from refjs.core.storage.disk import DiskError
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import ServerId
 
 A: Final = ServerId("a")
 LOG: Final = "group/log"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.raft.messages import RequestVote, VoteReply
-from refjs.types.units import SECOND
+from refjs.core.raft.messages import RequestVote, VoteReply
+from refjs.core.types.units import SECOND
 from tests.support.raft_disk_loss import SlowNet
 from tests.support.raft_net import NAMES
 

@@ -7,15 +7,15 @@ from contextlib import suppress
 
 import pytest
 
-from refjs.replica.stream_log import StreamLog
-from refjs.storage.disk import Unreadable
-from refjs.storage.memory import MemoryDisk
+from refjs.core.replica.stream_log import StreamLog
+from refjs.core.storage.disk import Unreadable
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import VirtualServer
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
-from refjs.wire.client import ClientParser, MsgReceived
 from tests.support.failing_disk import FailingDisk
 
 META = "meta.d/log"

@@ -7,13 +7,13 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.events import DiskSynced, Effect, Received, SyncDisk
-from refjs.storage.disk import Disk
-from refjs.storage.memory import MemoryDisk
+from refjs.core.engine.events import DiskSynced, Effect, Received, SyncDisk
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire.parser import Parser
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import MILLISECOND, MINUTE, SECOND
-from refjs.wire import client as wire
-from refjs.wire.parser import Parser
 from tests.support.cluster_net import cluster
 from tests.support.virtual_api import ask, connect
 

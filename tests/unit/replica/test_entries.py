@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, ReleaseForConsumer, RemoveUnneeded
-from refjs.replica.metadata_entries import (
+from refjs.core.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, ReleaseForConsumer, RemoveUnneeded
+from refjs.core.replica.metadata_entries import (
     AssignStream,
     MetadataCodec,
     RemoveStream,
@@ -13,8 +13,8 @@ from refjs.replica.metadata_entries import (
     read_assignments,
     write_assignments,
 )
-from refjs.storage.codec import CorruptData
-from refjs.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
+from refjs.core.storage.codec import CorruptData
+from refjs.core.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
 
 FIELDS = ("name", "subject", "seq", "keep", "timestamp", "start", "end", "limit")
 """The fields of the removal entries, listed here because a compiled class does not expose its fields."""

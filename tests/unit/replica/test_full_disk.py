@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from refjs.engine.events import DiskFailed
-from refjs.storage.memory import MemoryDisk
+from refjs.core.engine.events import DiskFailed
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.support.failing_disk import FailingDisk
 
 

@@ -10,14 +10,14 @@ from typing import Any, Final, final
 import pytest
 
 from refjs.control.disk import VolatileDisk
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
-from refjs.storage.disk import DiskFull
-from refjs.storage.headroom import RESERVE
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.storage.disk import DiskFull
+from refjs.core.storage.headroom import RESERVE
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.failing_disk import FailingDisk
 from tests.support.virtual_api import ask, connect, received
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.storage.memory import MemoryDisk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import Level
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.log_line import Level
-from refjs.wire import client as wire
 from tests.support.failing_disk import FailingDisk
 from tests.support.virtual_api import ask, connect
 

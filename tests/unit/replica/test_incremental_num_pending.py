@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 _MANY: Final = 36_000

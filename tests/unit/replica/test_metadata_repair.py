@@ -8,18 +8,18 @@ from typing import Any, Final, final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage import log
+from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.salvage import find_intact_records
+from refjs.core.storage.segments import Segments
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
-from refjs.storage import log
-from refjs.storage.cipher import Keyring, NoKeys, WrongKey
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.salvage import find_intact_records
-from refjs.storage.segments import Segments
 from refjs.testing.virtual import VirtualServer
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.support.failing_disk import FailingDisk
 from tests.support.virtual_api import ask, connect
 

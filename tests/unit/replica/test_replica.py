@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.consumer.consumer import Applied, Consumer
-from refjs.consumer.entries import (
+from refjs.core.consumer.consumer import Applied, Consumer
+from refjs.core.consumer.entries import (
     Acknowledge,
     AdvanceTime,
     ConsumerEntry,
@@ -17,16 +17,16 @@ from refjs.consumer.entries import (
     Nak,
     Terminate,
 )
-from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.reply_subjects import parse_ack_numeric_tokens
-from refjs.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry, RestorePart
-from refjs.replica.replica import Replica
-from refjs.stream.entries import DeleteMessage, Publish, Purge
-from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, Retention, StreamConfig
-from refjs.types.message import StoredMessage
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND, Nanos, Seq
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.jetstream.consumers.reply_subjects import parse_ack_numeric_tokens
+from refjs.core.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry, RestorePart
+from refjs.core.replica.replica import Replica
+from refjs.core.stream.entries import DeleteMessage, Publish, Purge
+from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, Retention, StreamConfig
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND, Nanos, Seq
 
 T0 = 1_000 * SECOND
 EXPLICIT = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND, max_deliver=-1)

@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.engine.events import Stopping
-from refjs.replica import stream_log
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.subject.index import SubjectTree
+from refjs.core.engine.events import Stopping
+from refjs.core.replica import stream_log
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.subject.index import SubjectTree
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
 from tests.support.failing_disk import FailingDisk
 
 _TOKENS = st.lists(st.sampled_from([b"", b"a", b"b"]), min_size=1, max_size=3)

@@ -7,26 +7,26 @@ from typing import Final
 
 import pytest
 
-from refjs.consumer.entries import Deliver
-from refjs.engine.events import DiskSynced, Event, Received, SyncDisk
-from refjs.engine.options import BrokerOptions
-from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, PublishBatch, Publishes
-from refjs.replica.stream_log import StreamLog
-from refjs.storage.body_store import REDUNDANT
-from refjs.storage.disk import Disk
-from refjs.storage.log import DurableLog
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.records import FRAME_SIZE
-from refjs.stream import paging
-from refjs.stream.entries import DeleteMessage, Publish, Purge
+from refjs.core.consumer.entries import Deliver
+from refjs.core.engine.events import DiskSynced, Event, Received, SyncDisk
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, PublishBatch, Publishes
+from refjs.core.replica.stream_log import StreamLog
+from refjs.core.storage.body_store import REDUNDANT
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.log import DurableLog
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.records import FRAME_SIZE
+from refjs.core.stream import paging
+from refjs.core.stream.entries import DeleteMessage, Publish, Purge
+from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
+from refjs.core.types.log_line import Level
+from refjs.core.types.message import LostMessage
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.wire import client as wire
+from refjs.core.wire.parser import Parser
 from refjs.testing.virtual import VirtualServer
-from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig
-from refjs.types.log_line import Level
-from refjs.types.message import LostMessage
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.wire import client as wire
-from refjs.wire.parser import Parser
 from tests.support.failing_disk import FailingDisk
 from tests.support.virtual_api import ask, connect
 

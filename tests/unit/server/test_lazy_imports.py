@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.claims.nkey import Role, decode_public_key
+from refjs.core.account.claims.nkey import Role, decode_public_key
 from refjs.server.server_id import RandomIdentity
 
 ROOT: Final = Path(__file__).parents[3]
@@ -64,8 +64,9 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.ports",
         "refjs.server.settings",
         "refjs.support.former_names",
-        "refjs.types.digits",
-        "refjs.types.profile",
+        "refjs.core.types",
+        "refjs.core.types.digits",
+        "refjs.core.types.profile",
     }
 
 
@@ -83,13 +84,21 @@ def test_ports_open_before_the_server_is_loaded() -> None:
         server.stderr.read()
     loaded = imported("".join(lines))
     before = loaded[: loaded.index("refjs.server.listen")]
-    assert [name for name in before if name.startswith(("asyncio", "refjs.broker", "refjs.wire", "ssl"))] == []
+    assert [
+        name for name in before if name.startswith(("asyncio", "refjs.core.broker", "refjs.core.wire", "ssl"))
+    ] == []
     ours = [name for name in loaded if name.startswith("refjs")]
     assert len(ours) < IDLE_MODULES
     assert [
         name for name in ("_ssl", "hashlib", "hmac", "datetime", "bcrypt", "http", "random", "nacl") if name in loaded
     ] == []
-    unused = ("refjs.stream.", "refjs.consumer.", "refjs.raft.", "refjs.jetstream.", "refjs.account.claims.trust")
+    unused = (
+        "refjs.core.stream.",
+        "refjs.core.consumer.",
+        "refjs.core.raft.",
+        "refjs.core.jetstream.",
+        "refjs.core.account.claims.trust",
+    )
     assert [name for name in ours if name.startswith(unused)] == []
 
 

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.types.log_line import Level
+from refjs.core.wire.operations import Connect
 from refjs.server.commands.command_line import Refuse, Run, parse_command_line
 from refjs.server.links.route_remote import host_port_of, parse_route_url
 from refjs.server.log.logs import Log
 from refjs.server.log.protocol_trace import Tracer
 from refjs.server.settings.urls import redact_url
 from refjs.testing import InProcessServer
-from refjs.types.log_line import Level
-from refjs.wire.operations import Connect
 
 FORGERY = 'z\n[1] [FTL] "q\\ \x1b[0m\u2028é'
 QUOTED = r'"z\n[1] [FTL] \"q\\ \x1b[0m\u2028é"'

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.types.log_line import Level
 from refjs.server.log.logs import Log
-from refjs.types.log_line import Level
 
 
 @pytest.mark.req("CFG-CLI-010")

@@ -9,8 +9,8 @@ from functools import partial
 
 import pytest
 
-from refjs.broker.monitoring.pages import Answer
-from refjs.engine.process_info import ServerFacts
+from refjs.core.broker.monitoring.pages import Answer
+from refjs.core.engine.process_info import ServerFacts
 from refjs.server import monitor_http
 from refjs.server.machine.gauges import Gauges
 from refjs.server.monitor import Monitor, Reply

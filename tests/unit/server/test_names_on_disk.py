@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.server.machine.files import FileDisk
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived
 
 
 def _ask(server: VirtualServer, subject: bytes, payload: bytes = b"") -> dict[str, object]:

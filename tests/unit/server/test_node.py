@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from refjs.broker.monitoring.pages import Answer
-from refjs.engine.events import (
+from refjs.core.broker.monitoring.pages import Answer
+from refjs.core.engine.events import (
     CloseConnection,
     ConnectionClosed,
     ConnectionOpened,
@@ -24,16 +24,16 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
+from refjs.core.storage.disk import DiskError
+from refjs.core.types.log_line import Level, LogLine
+from refjs.core.types.units import MILLISECOND, ConnId, Nanos
+from refjs.core.wire.operations import Ping, Publish, Violation
 from refjs.server.event_loop import EventLoop
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.files import FileDisk
 from refjs.server.machine.syncs import PendingSync
 from refjs.server.options import Limits
-from refjs.storage.disk import DiskError
-from refjs.types.log_line import Level, LogLine
-from refjs.types.units import MILLISECOND, ConnId, Nanos
-from refjs.wire.operations import Ping, Publish, Violation
 
 MEGABYTE = 1 << 20
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from refjs.account.claims.nkey import Role, is_public_key
-from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
+from refjs.core.account.claims.nkey import Role, is_public_key
+from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
+from refjs.core.types.units import HOUR, SECOND
 from refjs.server.claim_files import FULL, ClaimFiles
 from refjs.server.conf.values import ConfigError
 from refjs.server.identity import ServerKeys
@@ -22,7 +23,6 @@ from refjs.server.operators import open_claim_store, with_trusted_operators
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import account_key, account_token, operator_key, operator_token, user_key, user_token
-from refjs.types.units import HOUR, SECOND
 from tests.unit.types.saved_files import ways_to_save
 
 OPERATOR = operator_key()

@@ -11,13 +11,15 @@ from pathlib import Path
 import bcrypt
 import pytest
 
-from refjs.cluster import frames
-from refjs.cluster import node as cluster
-from refjs.cluster.frames import MessageBatch, Operation, RouteParser
-from refjs.cluster.hello import Hello
-from refjs.cluster.messages import InterestHeartbeat, InterestRequest
-from refjs.cluster.options import ClusterOptions
-from refjs.engine.options import BrokerOptions
+from refjs.core.cluster import frames
+from refjs.core.cluster import node as cluster
+from refjs.core.cluster.frames import MessageBatch, Operation, RouteParser
+from refjs.core.cluster.hello import Hello
+from refjs.core.cluster.messages import InterestHeartbeat, InterestRequest
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import ServerId
 from refjs.server.event_loop import EventLoop
 from refjs.server.links.route_connection import AcceptedRoute
 from refjs.server.links.routes import Routes
@@ -25,8 +27,6 @@ from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
 from refjs.server.options import ClusterConfig
-from refjs.storage.memory import MemoryDisk
-from refjs.types.units import ServerId
 
 CONFIG = ClusterConfig("C", "127.0.0.1", -1)
 

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.account.config import (
+from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,
     ConnectionType,
@@ -30,6 +30,7 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
+from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands.command_line import Approve, Refuse, Run, parse_command_line
 from refjs.server.conf.values import ConfigError
 from refjs.server.options import (
@@ -50,7 +51,6 @@ from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import operator_key, operator_token
 from refjs.testing.inprocess import InProcessServer
-from refjs.types.units import MINUTE, SECOND
 from tests.support.conf_blocks import BLOCKS
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.wire.parser import Parser
 from refjs.server.log.logs import Log
 from refjs.server.log.protocol_trace import Tracer
-from refjs.wire.parser import Parser
 
 
 def traced(

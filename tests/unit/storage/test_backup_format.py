@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.storage import archive, s2
-from refjs.storage.archive import ArchiveReader, encode_record
-from refjs.storage.codec import CorruptData
-from refjs.storage.crc32c import crc32c
-from refjs.storage.s2 import S2Reader, decompress_block
+from refjs.core.storage import archive, s2
+from refjs.core.storage.archive import ArchiveReader, encode_record
+from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.crc32c import crc32c
+from refjs.core.storage.s2 import S2Reader, decompress_block
 from tests.support.real_backup import BACKUP
 
 

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.storage.body_store import REDUNDANT, LostBodyError
-from refjs.storage.cipher import Cipher
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.storage.write_ahead_log import Wal
-from refjs.stream.page_encoding import decode_page, encode_page
+from refjs.core.storage.body_store import REDUNDANT, LostBodyError
+from refjs.core.storage.cipher import Cipher
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.storage.write_ahead_log import Wal
+from refjs.core.stream.page_encoding import decode_page, encode_page
 from sim.cluster.keys import Keys
 
 

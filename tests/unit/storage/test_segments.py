@@ -6,12 +6,12 @@ from typing import Final
 
 import pytest
 
-from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
-from refjs.storage.codec import Reader, Writer
-from refjs.storage.erasure import erase_unused_records_in_range
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segment_usage import SegmentUsage
-from refjs.storage.segments import Hole, Opened, Segments
+from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.storage.erasure import erase_unused_records_in_range
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segment_usage import SegmentUsage
+from refjs.core.storage.segments import Hole, Opened, Segments
 from tests.support.failing_disk import FailingDisk
 
 HEADER: Final = 40

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.storage.memory import MemoryDisk
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.time_text import parse_time
+from refjs.core.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualServer
-from refjs.types.time_text import parse_time
-from refjs.types.units import MILLISECOND, MINUTE, SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
 from tests.support.cluster_net import cluster
 from tests.support.virtual_api import ask, connect
 

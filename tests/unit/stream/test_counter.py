@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.stream import counter
-from refjs.stream.counter_sources import HEADER, build_sourced_increment
-from refjs.stream.entries import Publish
-from refjs.types.message import StoredMessage
-from refjs.wire import headers
+from refjs.core.stream import counter
+from refjs.core.stream.counter_sources import HEADER, build_sourced_increment
+from refjs.core.stream.entries import Publish
+from refjs.core.types.message import StoredMessage
+from refjs.core.wire import headers
 
 ANY_SIZE = st.one_of(st.integers(), st.integers(3_000, 13_000).map(lambda digits: 7 * 10**digits + 1))
 

@@ -6,8 +6,8 @@ from time import process_time
 
 import pytest
 
-from refjs.storage.codec import Reader, Writer
-from refjs.stream.duplicate_window import DuplicateWindow
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.stream.duplicate_window import DuplicateWindow
 
 
 def written(window: DuplicateWindow) -> bytes:

@@ -7,15 +7,15 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
-from refjs.stream.incremental import MissingSeqs
-from refjs.stream.store import MessageStore
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.stream.incremental import MissingSeqs
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.config import StorageKind
+from refjs.core.types.units import MILLISECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import MsgReceived
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.config import StorageKind
-from refjs.types.units import MILLISECOND
-from refjs.wire import client as wire
-from refjs.wire.client import MsgReceived
 from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 15_000

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.storage.codec import Reader, Writer
-from refjs.stream import copying
-from refjs.stream.entries import DeleteMessage, Expire, Publish, Purge, Stored
-from refjs.stream.expiry import Expiry
-from refjs.stream.stream import Stream
-from refjs.types.config import StreamConfig
-from refjs.types.units import SECOND
-from refjs.wire import headers
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.stream import copying
+from refjs.core.stream.entries import DeleteMessage, Expire, Publish, Purge, Stored
+from refjs.core.stream.expiry import Expiry
+from refjs.core.stream.stream import Stream
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from tests.unit.stream.test_stream import T0, configure, publish, seqs, stream_of
 
 

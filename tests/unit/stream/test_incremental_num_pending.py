@@ -7,11 +7,11 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import MILLISECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import MILLISECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 50_000

@@ -10,20 +10,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.engine.options import BrokerOptions
-from refjs.jetstream.api.subject_counts import SubjectCounts
-from refjs.replica.stream_log import StreamLog
-from refjs.storage.body_store import SEGMENT_SHIFT
-from refjs.storage.memory import MemoryDisk
-from refjs.stream.entries import Publish, TrimRange
-from refjs.stream.incremental_state import Discarded
-from refjs.stream.store import MessageStore, SubjectChain
-from refjs.subject.index import SubjectTree
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.jetstream.api.subject_counts import SubjectCounts
+from refjs.core.replica.stream_log import StreamLog
+from refjs.core.storage.body_store import SEGMENT_SHIFT
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.stream.entries import Publish, TrimRange
+from refjs.core.stream.incremental_state import Discarded
+from refjs.core.stream.store import MessageStore, SubjectChain
+from refjs.core.subject.index import SubjectTree
+from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import MILLISECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.config import StorageKind, StreamConfig
-from refjs.types.profile import DEFAULT
-from refjs.types.units import MILLISECOND
-from refjs.wire import client as wire
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.call_counts import count_calls
 from tests.support.virtual_api import ask, connect, received

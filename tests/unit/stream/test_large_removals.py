@@ -8,12 +8,12 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.options import BrokerOptions
-from refjs.jetstream.streams.incremental import FEW
-from refjs.storage.memory import MemoryDisk
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.jetstream.streams.incremental import FEW
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 12_000

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.consumer import config_rules
-from refjs.stream import origin_rules
-from refjs.types.config import ConsumerConfig, StreamConfig, StreamSource, SubjectTransform
+from refjs.core.consumer import config_rules
+from refjs.core.stream import origin_rules
+from refjs.core.types.config import ConsumerConfig, StreamConfig, StreamSource, SubjectTransform
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.call_counts import count_calls
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.codec import Writer
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.stream import compaction, paging
-from refjs.stream.message_index import ROWS
-from refjs.stream.store import MessageStore
-from refjs.types.config import StorageKind
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.codec import Writer
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.stream import compaction, paging
+from refjs.core.stream.message_index import ROWS
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.config import StorageKind
 
 
 def _on_disk() -> tuple[MessageStore, Segments, MemoryDisk]:

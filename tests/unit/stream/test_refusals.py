@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.errors import table
-from refjs.errors.table import ApiError
-from refjs.stream.entries import Duplicate, Outcome, Publish, Refused, Stored
-from refjs.stream.stream import HEADERS_MAX, Stream
-from refjs.types.config import StreamConfig
-from refjs.types.profile import profile
-from refjs.types.units import SECOND
-from refjs.wire import headers
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.stream.entries import Duplicate, Outcome, Publish, Refused, Stored
+from refjs.core.stream.stream import HEADERS_MAX, Stream
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.profile import profile
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from tests.unit.stream.test_stream import T0, publish, stream_of
 
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.stream import paging
-from refjs.stream.search import count_matching_from, next_matching_message
-from refjs.stream.store import MessageStore
-from refjs.subject.grammar import matches
-from refjs.types.config import StorageKind
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.stream import paging
+from refjs.core.stream.search import count_matching_from, next_matching_message
+from refjs.core.stream.store import MessageStore
+from refjs.core.subject.grammar import matches
+from refjs.core.types.config import StorageKind
 
 
 @pytest.mark.parametrize("patterns", [[b">"], [b"a.*"], [b"a.*.b"], [b"a.>", b"b"]])

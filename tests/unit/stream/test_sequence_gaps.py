@@ -6,14 +6,14 @@ from itertools import chain
 
 import pytest
 
-from refjs.stream.gaps import SequenceGaps
-from refjs.stream.incremental import MissingSeqs
-from refjs.stream.search import count_matching_from, first_seq_since_time
-from refjs.stream.snapshot import copy_stream
-from refjs.stream.store import MessageStore
-from refjs.stream.stream import Stream
-from refjs.types.config import StorageKind, StreamConfig
-from refjs.types.profile import DEFAULT
+from refjs.core.stream.gaps import SequenceGaps
+from refjs.core.stream.incremental import MissingSeqs
+from refjs.core.stream.search import count_matching_from, first_seq_since_time
+from refjs.core.stream.snapshot import copy_stream
+from refjs.core.stream.store import MessageStore
+from refjs.core.stream.stream import Stream
+from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.profile import DEFAULT
 
 FAR = 10**15
 

@@ -6,8 +6,8 @@ from itertools import chain
 
 import pytest
 
-from refjs.storage.codec import Writer
-from refjs.stream.entries import (
+from refjs.core.storage.codec import Writer
+from refjs.core.stream.entries import (
     Configure,
     DeleteMessage,
     Duplicate,
@@ -25,14 +25,14 @@ from refjs.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.stream.incremental import MissingSeqs
-from refjs.stream.snapshot import copy_stream
-from refjs.stream.stream import Stream
-from refjs.types.config import Discard, StorageKind, StreamConfig
-from refjs.types.plain import encode_config
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND, Nanos
-from refjs.wire import headers
+from refjs.core.stream.incremental import MissingSeqs
+from refjs.core.stream.snapshot import copy_stream
+from refjs.core.stream.stream import Stream
+from refjs.core.types.config import Discard, StorageKind, StreamConfig
+from refjs.core.types.plain import encode_config
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND, Nanos
+from refjs.core.wire import headers
 
 T0 = 1_000 * SECOND
 

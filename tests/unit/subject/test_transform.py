@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.subject.import_transform import references_to_wildcards
-from refjs.subject.transform import Transform, parse_transform
-from refjs.types.rng import Rng
+from refjs.core.subject.import_transform import references_to_wildcards
+from refjs.core.subject.transform import Transform, parse_transform
+from refjs.core.types.rng import Rng
 
 _HUGE = b"9" * 5_000
 

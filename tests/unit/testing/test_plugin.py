@@ -12,9 +12,9 @@ from typing import Final
 import nats
 from nats.js.api import StorageType
 
+from refjs.core.types.units import HOUR
 from refjs.testing.inprocess import InProcessServer
 from refjs.testing.virtual import VirtualServer
-from refjs.types.units import HOUR
 
 pytest_plugins = ["refjs.testing.plugin"]
 

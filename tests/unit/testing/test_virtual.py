@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from refjs.engine.options import BrokerOptions
-from refjs.storage.memory import MemoryDisk
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import MINUTE, SECOND
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.units import MINUTE, SECOND
 
 CONNECT = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n'
 

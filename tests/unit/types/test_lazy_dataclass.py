@@ -13,8 +13,8 @@ from typing import Any, final
 
 import pytest
 
-from refjs.lazy_dataclass import dataclass
-from refjs.raft.config import RaftRules
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.raft.config import RaftRules
 from tests.tools.tidy import CORE_PACKAGES
 
 PACKAGES = [importlib.import_module(f"refjs.{name}") for name in CORE_PACKAGES]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.types.profile import DEFAULT, RELEASES, profile
+from refjs.core.types.profile import DEFAULT, RELEASES, profile
 
 
 @pytest.mark.parametrize("release", RELEASES)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.saved_text import as_utf8, detect_encoding
+from refjs.core.types.saved_text import as_utf8, detect_encoding
 from tests.unit.types.saved_files import ways_to_save
 
 

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.records import NEVER
-from refjs.types.time_text import TimeTextError, format_duration, format_time, parse_duration, parse_time
-from refjs.types.units import HOUR, MILLISECOND, MINUTE, SECOND
+from refjs.core.types.records import NEVER
+from refjs.core.types.time_text import TimeTextError, format_duration, format_time, parse_duration, parse_time
+from refjs.core.types.units import HOUR, MILLISECOND, MINUTE, SECOND
 
 FIRST, LAST = NEVER, 253_402_300_799_999_999_999
 

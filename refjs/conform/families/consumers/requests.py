@@ -8,7 +8,7 @@ from typing import Final
 from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object, TraceBuilder
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.types.units import MILLISECOND, SECOND
 
 FAR: Final = 3600 * SECOND
 """A duration of one hour, which is longer than any test case runs."""

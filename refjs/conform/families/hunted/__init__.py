@@ -26,7 +26,7 @@ from refjs.conform.families.hunted import (
 )
 from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.traces.builder import Case, Family
-from refjs.types.profile import DEFAULT, Profile
+from refjs.core.types.profile import DEFAULT, Profile
 
 CONFIGURING: Final[tuple[Family, ...]] = (accounts.cases, stores.cases)
 """The families whose cases configure the server."""

@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 
 _BUCKET: Final = "KV_%"
 _KEYS: Final = "$KV.%."

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.types.units import MILLISECOND, SECOND
 
 Values: TypeAlias = Mapping[str, Sequence[Json]]
 

@@ -11,7 +11,7 @@ from refjs.conform.families.streams.config import FIELDS, publish_read_and_remov
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 
 OPTIONS: Final[Sequence[tuple[str, Json]]] = (
     ("retention", "interest"),

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_stream_for_title
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 
 Action: TypeAlias = Callable[[TraceBuilder], object]
 

@@ -9,7 +9,7 @@ from typing import Final
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
-from refjs.types.units import MINUTE
+from refjs.core.types.units import MINUTE
 
 INCREMENTS: Final[Sequence[Sequence[str]]] = (
     ("1", "1", "1"),

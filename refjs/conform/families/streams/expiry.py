@@ -15,7 +15,7 @@ from refjs.conform.families.labels import label_stream_settings, label_value
 from refjs.conform.families.streams.retention import add_single_pull_steps
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.types.units import MILLISECOND, SECOND
 
 _AGE: Final = 400 * MILLISECOND
 _WINDOW: Final = 1000 * MILLISECOND

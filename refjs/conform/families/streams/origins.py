@@ -10,7 +10,7 @@ from refjs.conform.families.consumers.requests import create_consumer, ms, publi
 from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
-from refjs.types.units import MINUTE
+from refjs.core.types.units import MINUTE
 
 _COPY: Final = "%C"
 _KINDS: Final = ("mirror", "sources")

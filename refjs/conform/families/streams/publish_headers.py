@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 
 
 class Header(NamedTuple):

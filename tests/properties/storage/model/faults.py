@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from refjs.types.units import SECOND
+from refjs.core.types.units import SECOND
 from sim.world.disk import Fate
 from tests.properties.storage.model import judge
 from tests.properties.storage.model.judge import Place

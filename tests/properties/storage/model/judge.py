@@ -5,19 +5,19 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from refjs.cluster.group_bodies import GroupBodies, is_index_snapshot
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.raft.encoding import decode_snapshot
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
-from refjs.storage.compressed_disk import SUFFIX
-from refjs.storage.log_segments import offset_in_file
-from refjs.storage.records import OVERHEAD
-from refjs.storage.segments import Segments
-from refjs.stream import store as message_store
-from refjs.stream.store import MessageStore
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.cluster.group_bodies import GroupBodies, is_index_snapshot
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.encoding import decode_snapshot
+from refjs.core.replica.stream_bodies import StreamBodies
+from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
+from refjs.core.storage.compressed_disk import SUFFIX
+from refjs.core.storage.log_segments import offset_in_file
+from refjs.core.storage.records import OVERHEAD
+from refjs.core.storage.segments import Segments
+from refjs.core.stream import store as message_store
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.plain_files import read_raw_and_decoded_bytes
 from sim.histories.history import History

@@ -11,7 +11,7 @@ from unittest.mock import patch
 from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import STREAM
 from refjs.conform.traces.trace import MARK, Request, Trace
-from refjs.storage import segment_names
+from refjs.core.storage import segment_names
 from sim.cluster.small_sizes import small_sizes
 from tests.properties.storage.model import judge
 from tests.properties.storage.model.faults import Faults

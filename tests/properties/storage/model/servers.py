@@ -5,18 +5,18 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final, cast
 
-from refjs.broker.broker import Broker
-from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost
-from refjs.cluster.logs import META
-from refjs.cluster.node import Node
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.engine.events import SyncDisk
-from refjs.engine.options import BrokerOptions
-from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.raft.config import RaftRules
-from refjs.storage.cipher import Keyring
-from refjs.types.rng import Rng
-from refjs.types.units import SECOND, Nanos, ServerId
+from refjs.core.broker.broker import Broker
+from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.engine.events import SyncDisk
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.config import RaftRules
+from refjs.core.storage.cipher import Keyring
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, Nanos, ServerId
 from sim.world.disk import Fate, PowerCut, SimDisk
 from sim.world.world import World
 from tests.support.cluster_net import SYNC, ClusterNet

@@ -14,9 +14,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from refjs.conform.traces.trace import MARK, Request
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import client as wire
-from refjs.wire import headers
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from sim.cluster.keys import Keys
 from sim.world.disk import Fate
 from tests.properties.storage.model import judge

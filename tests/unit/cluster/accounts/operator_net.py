@@ -8,10 +8,12 @@ import re
 from pathlib import Path
 from typing import Any
 
-from refjs.account.config import SecurityConfig, TrustConfig
-from refjs.account.external_services import ExternalServices, MemoryClaims
-from refjs.cluster.events import PeerLost
-from refjs.engine.events import ConnectionOpened
+from refjs.core.account.config import SecurityConfig, TrustConfig
+from refjs.core.account.external_services import ExternalServices, MemoryClaims
+from refjs.core.cluster.events import PeerLost
+from refjs.core.engine.events import ConnectionOpened
+from refjs.core.types.units import MILLISECOND, SECOND, ConnId, ServerId
+from refjs.core.wire import client as wire
 from refjs.server.claim_files import ClaimFiles
 from refjs.server.identity import ServerKeys
 from refjs.server.options import ResolverConfig, ResolverKind
@@ -27,8 +29,6 @@ from refjs.testing.identities import (
     user_key,
     user_token,
 )
-from refjs.types.units import MILLISECOND, SECOND, ConnId, ServerId
-from refjs.wire import client as wire
 from tests.support.cluster_net import EPOCH, Client, ClusterNet
 
 TRAVEL = 20 * MILLISECOND

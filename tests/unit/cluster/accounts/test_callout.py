@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from refjs.account.claims.jwt import jwt_payload_json
-from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
-from refjs.account.external_services import ExternalServices
+from refjs.core.account.claims.jwt import jwt_payload_json
+from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
+from refjs.core.account.external_services import ExternalServices
 from refjs.server.identity import ServerKeys
 from refjs.server.options import ResolverKind
 from refjs.testing.identities import Key, user_key, user_token

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from refjs.cluster.events import PeerFound, PeerLost
-from refjs.cluster.messages import AccountNote
+from refjs.core.cluster.events import PeerFound, PeerLost
+from refjs.core.cluster.messages import AccountNote
+from refjs.core.types.capability import Capability
+from refjs.core.types.units import MINUTE, SECOND, ServerId
 from refjs.server.options import ResolverKind
 from refjs.testing.identities import account_key, account_token, operator_key, token
-from refjs.types.capability import Capability
-from refjs.types.units import MINUTE, SECOND, ServerId
 from tests.support.cluster_net import EPOCH
 from tests.unit.cluster.accounts.operator_net import TRAVEL, OperatorNet
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from refjs.account.config import AccountConfig, AccountLimits, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.accounts.notes import USAGE
-from refjs.cluster.messages import AccountNote
-from refjs.engine.events import LeafOpened, LeafReceived
+from refjs.core.account.config import AccountConfig, AccountLimits, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.accounts.notes import USAGE
+from refjs.core.cluster.messages import AccountNote
+from refjs.core.engine.events import LeafOpened, LeafReceived
+from refjs.core.types.units import SECOND, ConnId, ServerId
+from refjs.core.wire.operations import Connect
 from refjs.testing.identities import user_key, user_token
-from refjs.types.units import SECOND, ConnId, ServerId
-from refjs.wire.operations import Connect
 from tests.support.cluster_net import ClusterNet, cluster
 from tests.unit.cluster.accounts.operator_net import TRAVEL, OperatorNet, User
 

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.cluster.messages import GroupMessage
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import InstallSnapshot, Snapshot
-from refjs.types.log_line import Level
-from refjs.types.units import MILLISECOND, SECOND
-from refjs.wire import headers
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import InstallSnapshot, Snapshot
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 STREAM: Final = "/S-"

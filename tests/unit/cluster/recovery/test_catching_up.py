@@ -7,12 +7,12 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.events import PeerFound
-from refjs.cluster.messages import GroupMessage, PeerMessage, ReplicaNote
-from refjs.cluster.replica_work import IN_PARTS, Topic
-from refjs.raft.messages import InstallSnapshot
-from refjs.types.capability import ALL_CAPABILITIES, Capability
-from refjs.types.units import MILLISECOND, SECOND, ServerId
+from refjs.core.cluster.events import PeerFound
+from refjs.core.cluster.messages import GroupMessage, PeerMessage, ReplicaNote
+from refjs.core.cluster.replica_work import IN_PARTS, Topic
+from refjs.core.raft.messages import InstallSnapshot
+from refjs.core.types.capability import ALL_CAPABILITIES, Capability
+from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.unit.cluster.recovery.test_write_once import STREAM, assert_whole, body, burst, filled, stored
 

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.types.units import SECOND
-from refjs.wire import headers
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.types.units import SECOND
+from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.unit.cluster.recovery.test_write_once import STREAM, assert_whole, body, errors, restart_all
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.logs import LEFT, META
-from refjs.types.units import SECOND
+from refjs.core.cluster.logs import LEFT, META
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.raft.messages import AppendEntries
-from refjs.raft.state import Role
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.raft.messages import AppendEntries
+from refjs.core.raft.state import Role
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import Client, ClusterNet, Loses, cluster
 
 STREAM = "/S-"

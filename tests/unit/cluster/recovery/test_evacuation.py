@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.logs import META
-from refjs.types.units import MINUTE, SECOND
+from refjs.core.cluster.logs import META
+from refjs.core.types.units import MINUTE, SECOND
 from tests.support.cluster_net import cluster
 from tests.unit.cluster.test_operations import SECURITY, STREAM, create, hurry
 

@@ -6,9 +6,9 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.events import DiskFailed
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
+from refjs.core.engine.events import DiskFailed
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.failing_disk import FailingDisk
 

@@ -7,8 +7,8 @@ from typing import Final
 import pytest
 
 from refjs.control.disk import VolatileDisk
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from sim.checkers.online.plain_files import read_raw_and_decoded_bytes
 from tests.support.cluster_net import Client, ClusterNet, cluster
 

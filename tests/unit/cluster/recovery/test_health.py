@@ -8,13 +8,13 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.engine.announcement import Announcement
-from refjs.engine.events import Announced
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.events import Announced
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import ClusterNet, cluster, stocked_cluster
 from tests.unit.cluster.accounts.operator_net import OperatorNet
 

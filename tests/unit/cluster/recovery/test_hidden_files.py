@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.logs import META
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.failing_disk import FailingDisk
 

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from refjs.cluster.events import PeersReceived, Retiring
-from refjs.cluster.handover import PAUSE_TIMEOUT
-from refjs.cluster.messages import GroupMessage, PeerMessage
-from refjs.engine.router import RouteTo
-from refjs.raft.messages import AppendRejected
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.events import PeersReceived, Retiring
+from refjs.core.cluster.handover import PAUSE_TIMEOUT
+from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.engine.router import RouteTo
+from refjs.core.raft.messages import AppendRejected
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, stocked_cluster
 
 STREAM = "/S-"

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.cluster.node import Node
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
+from refjs.core.cluster.node import Node
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, cluster
 
 STREAM: Final = "/S-"

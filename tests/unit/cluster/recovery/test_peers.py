@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.events import PeerFound, PeerLost
-from refjs.cluster.messages import InterestSnapshot
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.events import PeerFound, PeerLost
+from refjs.core.cluster.messages import InterestSnapshot
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import LATENCY, cluster
 
 

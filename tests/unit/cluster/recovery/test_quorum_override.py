@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.logs import META
-from refjs.types.units import MINUTE, SECOND
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.logs import META
+from refjs.core.types.units import MINUTE, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 REFUSED = "10224 JetStream system rescue not applied: raft: "

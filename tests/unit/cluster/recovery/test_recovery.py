@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage
-from refjs.engine.events import DeadlineReached
-from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import InstallSnapshot, VoteReply
-from refjs.storage.memory import MemoryDisk
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import InstallSnapshot, VoteReply
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND
+from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualServer
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND
-from refjs.wire import client as wire
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 STREAM = "/S-"

@@ -6,14 +6,14 @@ from typing import Final
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.events import ClusterBootstrapped
-from refjs.cluster.logs import META
-from refjs.cluster.node import Node
-from refjs.cluster.options import ClusterOptions
-from refjs.engine.events import DeadlineReached
-from refjs.engine.options import BrokerOptions
-from refjs.types.units import MINUTE, SECOND, ServerId
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.cluster.events import ClusterBootstrapped
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.engine.events import DeadlineReached
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import MINUTE, SECOND, ServerId
 from tests.support.cluster_net import ClusterNet, cluster
 
 STREAM: Final = "/S-"

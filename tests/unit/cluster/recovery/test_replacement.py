@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.cluster.events import PeerLost
-from refjs.cluster.logs import META
-from refjs.cluster.messages import GroupMessage
-from refjs.raft.config import RaftRules
-from refjs.types.units import SECOND, ServerId
+from refjs.core.cluster.events import PeerLost
+from refjs.core.cluster.logs import META
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.raft.config import RaftRules
+from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import ClusterNet, cluster
 from tests.unit.cluster.test_operations import SECURITY, STREAM, create
 

@@ -8,8 +8,8 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.logs import META
-from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.cluster.logs import META
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 PATIENCE: Final[Nanos] = 60 * SECOND

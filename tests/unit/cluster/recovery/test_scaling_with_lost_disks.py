@@ -6,8 +6,8 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.messages import GroupMessage
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 
 CONFIG: Final = {"name": "S", "subjects": ["s"]}

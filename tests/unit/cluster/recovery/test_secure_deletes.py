@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from refjs.cluster.events import PeerFound
-from refjs.storage import segment_names
-from refjs.types.capability import ALL_CAPABILITIES, Capability
-from refjs.types.units import SECOND, ServerId
-from refjs.wire import headers
+from refjs.core.cluster.events import PeerFound
+from refjs.core.storage import segment_names
+from refjs.core.types.capability import ALL_CAPABILITIES, Capability
+from refjs.core.types.units import SECOND, ServerId
+from refjs.core.wire import headers
 from tests.support.cluster_net import Client, cluster
 from tests.support.crash_images import bodies_in
 from tests.unit.cluster.recovery.test_write_once import (

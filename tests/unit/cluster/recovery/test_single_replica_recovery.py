@@ -8,13 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.cluster.group_bodies import GroupBodies
-from refjs.cluster.messages import GroupMessage
-from refjs.raft.durable_state import DiskStore
-from refjs.storage.parity import parity_size
-from refjs.types.log_line import Level
-from refjs.types.profile import DEFAULT
-from refjs.types.units import SECOND
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.storage.parity import parity_size
+from refjs.core.types.log_line import Level
+from refjs.core.types.profile import DEFAULT
+from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 STORED = 40

@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.events import LimitsChanged
-from refjs.engine.server_quota import JetStreamBounds
-from refjs.types.units import MILLISECOND, SECOND
+from refjs.core.engine.events import LimitsChanged
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 LIMIT: Final = 200_000

@@ -6,18 +6,18 @@ from typing import Any, Final, cast
 
 import pytest
 
-from refjs.cluster.events import PeerFound
-from refjs.cluster.messages import GroupMessage
-from refjs.cluster.replica_health import ReplicaHealth
-from refjs.raft.messages import InstallSnapshot
-from refjs.replica.replica import Replica
-from refjs.storage.cipher import NoKeys
-from refjs.storage.memory import MemoryDisk
-from refjs.types.capability import Capability
-from refjs.types.log_line import Level
-from refjs.types.units import SECOND, ServerId
-from refjs.wire import client as wire
-from refjs.wire import headers
+from refjs.core.cluster.events import PeerFound
+from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.raft.messages import InstallSnapshot
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.cipher import NoKeys
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.capability import Capability
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND, ServerId
+from refjs.core.wire import client as wire
+from refjs.core.wire import headers
 from sim.cluster.keys import Keys
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.crash_images import CrashImages, bodies_in, recovered_replica

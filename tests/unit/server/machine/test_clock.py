@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from refjs.core.types.units import HOUR, SECOND, Nanos
 from refjs.server.machine.clock import Clock
-from refjs.types.units import HOUR, SECOND, Nanos
 
 
 class System:

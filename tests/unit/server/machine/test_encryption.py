@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.log_line import Level
 from refjs.server.machine.encryption import AES, CHACHA, Aead, ConfiguredKeys
-from refjs.storage.cipher import Keyring, NoKeys, WrongKey
-from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualServer
-from refjs.types.log_line import Level
 from tests.support.failing_disk import FailingDisk
 from tests.unit.replica.test_damage import request
 

@@ -16,8 +16,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
+from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.server.machine.files import FileDisk
-from refjs.storage.disk import DiskError, Unreadable
 
 
 def open_descriptors() -> int:

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.storage.disk import DiskError
 from refjs.server.machine.files import FileDisk
 from refjs.server.machine.sync_thread import SyncThread
 from refjs.server.machine.syncs import PendingSync
-from refjs.storage.disk import DiskError
 
 
 def test_failed_sync_is_reported_to_the_event_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

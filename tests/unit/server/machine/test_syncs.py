@@ -14,9 +14,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from refjs.core.storage.disk import DiskError
 from refjs.server.machine.files import FileDisk
 from refjs.server.machine.syncs import sync_descriptor
-from refjs.storage.disk import DiskError
 
 
 @pytest.fixture(name="fail_once")

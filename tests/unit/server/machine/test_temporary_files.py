@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from refjs.core.storage.disk import DiskError
 from refjs.server.machine.files import FileDisk
-from refjs.storage.disk import DiskError
 
 
 def _temporary_files(root: Path) -> list[Path]:

@@ -6,8 +6,8 @@ import zoneinfo
 
 import pytest
 
+from refjs.core.types.units import SECOND
 from refjs.server.machine.zones import KnownZones
-from refjs.types.units import SECOND
 
 SUMMER = 1_750_000_000 * SECOND
 

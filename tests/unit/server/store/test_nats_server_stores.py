@@ -11,19 +11,19 @@ from zipfile import ZipFile
 
 import pytest
 
-from refjs.account.config import AccountConfig, SecurityConfig
-from refjs.engine.options import BrokerOptions
+from refjs.core.account.config import AccountConfig, SecurityConfig
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.storage.segments import Segments
+from refjs.core.storage.store_format import STANDALONE_META
+from refjs.core.wire import client as wire
+from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
 from refjs.server.options import ServerOptions
 from refjs.server.store.opening import open_store
-from refjs.storage.memory import MemoryDisk
-from refjs.storage.segments import Segments
-from refjs.storage.store_format import STANDALONE_META
 from refjs.testing.virtual import VirtualServer
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, MsgReceived
 from tests.stores import samples
 
 _SAMPLES: Final = Path(samples.__file__).parent / "version_3"

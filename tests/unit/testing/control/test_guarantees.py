@@ -10,7 +10,7 @@ from nats.errors import NoRespondersError
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
 from refjs.control import AsyncControl, Control
-from refjs.types.guarantee import Guarantee
+from refjs.core.types.guarantee import Guarantee
 from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine
 
 NEXT = "$JS.API.CONSUMER.MSG.NEXT.ORDERS.c"

@@ -11,8 +11,8 @@ import pytest
 from nats.aio.msg import Msg
 
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, reactions
+from refjs.core.types.units import MILLISECOND
 from refjs.server.options import Limits, ServerOptions
-from refjs.types.units import MILLISECOND
 from tests.support.waiting import until_async
 from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine
 

@@ -1,0 +1,1 @@
+"""One complete NATS server: clients, authentication, leaf nodes, account imports and monitoring."""

@@ -1,0 +1,60 @@
+"""Synchronization of the account JWTs in the servers' resolver directories (PRO-AUT-021).
+
+Two servers exchange a digest of their JWTs as soon as they can reach each other, and then at the resolver's interval.
+If the digests differ, each server sends all of its records, and ``ClaimedAccounts.apply_record_if_newer`` keeps the
+newer ones.
+"""
+
+from __future__ import annotations
+
+from typing import final
+
+from refjs.core.broker.clients.claim_ledger import ClaimRecord
+from refjs.core.broker.clients.claim_lookups import hash_stored_jwts
+from refjs.core.broker.clients.claimed_accounts import ClaimedAccounts
+from refjs.core.cluster.accounts.notes import CLAIMS_DIGEST, CLAIMS_RECORD, NoteReceiver, Notes
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.types.units import Nanos, ServerId
+
+
+@final
+class ClaimSync(NoteReceiver):
+    """Brings the directories of this server and its peers to the same state."""
+
+    def __init__(self, notes: Notes, accounts: ClaimedAccounts, now: Nanos) -> None:
+        self._notes = notes
+        self._accounts = accounts
+        self._store = accounts.store
+        self._trust = accounts.trust
+        self._due = now + self._store.interval
+
+    def on_peer_online(self, peer: ServerId) -> None:
+        self._request_records_by_digest([peer], wants_digest=True)
+
+    def request_newer_jwts_if_due(self, now: Nanos) -> None:
+        """Ask all peers for newer records if the interval has passed, or if a reload may have changed the trust."""
+        if now >= self._due or self._trust is not self._accounts.trust:
+            self._due, self._trust = now + self._store.interval, self._accounts.trust
+            self._request_records_by_digest(list(self._notes.peers), wants_digest=False)
+
+    def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
+        if topic == CLAIMS_RECORD:
+            self._accounts.apply_record_if_newer(ClaimRecord(body.text(), body.text(), body.read_bool(), body.u64()))
+        elif topic == CLAIMS_DIGEST and body.blob() != hash_stored_jwts(self._store):
+            if body.read_bool():
+                self._request_records_by_digest([sender], wants_digest=False)
+            for record in self._accounts.ledger.list_jwts_and_deletions():
+                out = Writer()
+                out.text(record.account)
+                out.text(record.token)
+                out.write_bool(record.is_deletion)
+                out.u64(record.received)
+                self._notes.send([sender], CLAIMS_RECORD, out)
+
+    def _request_records_by_digest(self, peers: list[ServerId], *, wants_digest: bool) -> None:
+        """Ask ``peers`` for their records. With ``wants_digest``, they also ask for this server's records."""
+        if peers:
+            out = Writer()
+            out.blob(hash_stored_jwts(self._store))
+            out.write_bool(wants_digest)
+            self._notes.send(peers, CLAIMS_DIGEST, out)

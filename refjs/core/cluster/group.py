@@ -1,0 +1,411 @@
+"""One server's part of a Raft group: the Raft instance, the log adapter and the health of the replica.
+
+The state machine proposes entries to ``GroupLog``, which encodes them for ``Raft``. ``Group`` queues committed entries
+until the state machine takes them from the log.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, Generic, TypeVar, final
+
+from refjs.core.cluster.catch_up import CatchUp
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.membership_change import CAUGHT_UP, MembershipProgress
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.replica_work import ReplicaWork
+from refjs.core.engine.timers import Timer
+from refjs.core.raft.durable_state import NO_PAST, NOBODY
+from refjs.core.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot
+from refjs.core.raft.node import Raft
+from refjs.core.replica.entries import GroupEntry
+from refjs.core.replica.locations import has_messages
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.disk import DiskError
+from refjs.core.storage.log import Codec, Log
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import Nanos, Seq, ServerId
+
+E = TypeVar("E")
+
+_LARGE: Final = 64 << 20
+"""The size in bytes at which a Raft log is considered for compaction, regardless of its number of entries."""
+_LARGE_INDEX: Final = 16 << 20
+"""The compaction threshold in bytes for the Raft log of a stream.
+
+Stream logs are compacted sooner than the meta log, because a stream's snapshot holds only an index and is cheap to
+write.
+"""
+
+
+@final
+class Group:
+    """One Raft group on this server. The group's ``timer`` fires at Raft's next deadline."""
+
+    __slots__ = (
+        "_all_touched",
+        "applying",
+        "body_store",
+        "catch_up",
+        "committed",
+        "confirms_erasure",
+        "dropped",
+        "erased",
+        "has_changes",
+        "index_at_start",
+        "is_alone",
+        "is_damage_logged",
+        "lacks_quorum",
+        "lacks_space",
+        "led_since",
+        "led_until",
+        "name",
+        "origin",
+        "progress",
+        "raft",
+        "rescued_until",
+        "revision",
+        "settled",
+        "snapshot",
+        "state_health",
+        "timer",
+        "touched",
+        "wanted",
+        "was_leading",
+        "work",
+    )
+
+    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute
+        self.name = name
+        self.raft = raft
+        self.catch_up = CatchUp(raft.state)
+        self.timer = Timer(self._on_raft_timer)
+        self.touched = False
+        self.snapshot: Snapshot | None = None
+        """The snapshot that the state machine must restore before it applies the entries in ``committed``."""
+        self.committed: list[Entry] = []
+        """The committed entries that the state machine has not taken yet."""
+        self.has_changes = False
+        """Whether the last call to ``Raft.ready`` returned committed entries or a snapshot."""
+        self.applying = 0
+        """The index of the first entry in the batch that is being applied."""
+        self.index_at_start = 0
+        """For the meta group, the last index that was on disk when this server started.
+
+        The entries up to this index are applied in separate batches from the later entries.
+        """
+        self.dropped = False
+        """Whether the group's stream was deleted, so that pending work for the group must be ignored."""
+        self.led_since: Nanos = 0
+        """The time at which this server became leader, or 0 if it is not the leader."""
+        self.led_until: Nanos = 0
+        """The time at which this server last lost leadership, or 0 if it has never been the leader."""
+        self.lacks_quorum = False
+        """Whether the quorum has been lost for long enough to report it to clients (``recovery.lost_quorums``)."""
+        self.lacks_space = False
+        """Whether this follower discards new messages because the server is over its limit (``storage_limits``)."""
+        self.rescued_until: Nanos = 0
+        """The time at which an operator's quorum override expires, or 0 if no override is active."""
+        self.wanted: Peers = ()
+        """The servers that the group should consist of when the current membership change completes."""
+        self.origin: Peers = ()
+        """The servers that held the stream before the current membership change."""
+        self.revision = 0
+        self.settled = 0
+        """The latest revision of the assignment that this server has seen without a membership change in progress."""
+        self.is_alone = False
+        """Whether this voter has given up the only other voter, which the assignment removes (``quorum_override``)."""
+        self.progress: MembershipProgress | None = None
+        """The progress of the current membership change."""
+        self.body_store: GroupBodies | None = None
+        """The store for the stream's message bodies. The meta group has no body store."""
+        self.erased: list[StoredMessage] = []
+        """Securely deleted messages whose contents have not yet been erased from the disk."""
+        self.confirms_erasure = False
+        """Whether this server, as the leader, must still reply to the delete request for a message in ``erased``."""
+        self.state_health = ReplicaHealth.WHOLE
+        """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
+        self.is_damage_logged = False
+        """Whether the server has logged damage to this replica but has not yet logged its repair."""
+        self.was_leading = False
+        """Whether this server could act as leader when the group was last processed."""
+        self.work = ReplicaWork()
+        self._all_touched = all_touched
+
+    @property
+    def stream_body_store(self) -> GroupBodies:
+        """The body store of a stream's group."""
+        assert self.body_store is not None, "the meta group has no body store"
+        return self.body_store
+
+    @property
+    def health(self) -> ReplicaHealth:
+        """The overall health of this replica, which combines the health of its log, state and disk."""
+        raft = self.raft
+        if raft.halted:
+            return ReplicaHealth.HALTED
+        if raft.fenced and not self.state_health:
+            return ReplicaHealth.FENCED
+        return self.state_health
+
+    def has_reclaimable_space(self) -> bool:
+        """Return whether this replica still has disk space to reclaim, from removed messages or by compression."""
+        body_store = self.body_store
+        is_busy = body_store is not None and (body_store.gives_back or body_store.is_busy)
+        return is_busy and self.health <= ReplicaHealth.FENCED and self.work.download is None
+
+    def mark_damaged(self, damage: ReplicaHealth) -> bool:
+        """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
+        was_whole = not self.state_health
+        self.state_health = max(self.state_health, damage)
+        return was_whole
+
+    def restore_two_voter_quorum(self) -> None:
+        """Require the other voter for a quorum again, if it has been given up."""
+        if self.is_alone:
+            self.is_alone = False
+            self.raft.give_up(())
+
+    def schedule_processing(self) -> None:
+        """Schedule the group for processing, because it may have something to send, fsync or apply."""
+        if not self.touched:
+            self.touched = True
+            self._all_touched.append(self)
+
+    def schedule_transfer_or_repair(self) -> None:
+        """Schedule the group for processing, because a snapshot transfer or a repair may be able to continue."""
+        self.work.is_due = True
+        self.schedule_processing()
+
+    def schedule_if_work_pending(self) -> None:
+        """Schedule the group for processing, unless the last event left nothing to send, fsync or apply.
+
+        For example, a follower's acknowledgement causes no work if a majority has already stored the entries.
+        """
+        if self.wanted or not self.raft.is_idle():
+            self.schedule_processing()
+
+    def ready(self) -> tuple[list[Message], int]:
+        """Queue Raft's committed entries, and return Raft's outgoing messages and its fsync request."""
+        ready = self.raft.ready()
+        self.has_changes = ready.snapshot is not None or len(ready.committed) > 0
+        if ready.snapshot is not None:
+            self.snapshot, self.committed = ready.snapshot, []
+        if ready.committed:
+            self.committed += [entry for entry in ready.committed if entry.kind is EntryKind.NORMAL]
+        if self.lacks_space:  # the leader would answer an empty acknowledgement by resending the discarded data
+            return [each for each in ready.messages if not isinstance(each, AppendAccepted) or each.match], ready.sync
+        return ready.messages, ready.sync
+
+    def assign_message_locations(self, committed: Entry, entry: GroupEntry) -> None:
+        """Give each message of a committed entry its location on disk.
+
+        Damage to a record loses every message in it. Messages therefore share a record only if another server has them.
+        """
+        if self.body_store is not None and has_messages(entry):
+            self.body_store.assign_log_locations(committed, entry, shares=self.has_other_voters())
+
+    def pop_pending_snapshot(self) -> bytes | None:
+        """Return and clear the pending snapshot, if any. Restoring a snapshot makes a damaged replica intact."""
+        snapshot, self.snapshot = self.snapshot, None
+        if snapshot is None:
+            return None
+        self.state_health, self.erased, self.confirms_erasure = ReplicaHealth.WHOLE, [], False
+        return snapshot.data
+
+    def compact_to_index_snapshot(self, replica: Replica, past_max: int) -> bytes:
+        """Replace the applied entries of a stream's log with an index snapshot, and return that snapshot.
+
+        Up to ``past_max`` bytes of the replaced entries stay on disk for lagging followers.
+        """
+        raft, bodies = self.raft, self.stream_body_store
+        # A log that starts with a full snapshot would keep a second copy of every message.
+        past_max = NO_PAST if bodies.is_unused and self.has_other_voters() else past_max
+        state = bodies.save_index_snapshot(replica, raft.state.applied)
+        raft.compact(raft.state.applied, state, past_max, again=True)
+        if raft.halted:
+            raise DiskError(raft.halted)
+        bodies.finish_index_snapshot()
+        bodies.delete_unused_files()
+        return state
+
+    def learn_commit_from_journal(self) -> None:
+        """Advance the commit index to the last entry that the sequence journal records as applied."""
+        facts = self.stream_body_store.read_journal()
+        # Damage can have shortened the log, and the journal omits the empty entry with which each term begins.
+        if index := max([each for each in facts if each <= self.raft.last_index], default=0):
+            self.raft.learn_commit(index, facts[index].term)
+
+    def snapshot_index(self) -> int:
+        """Return the index of the last entry that the snapshot covers, or 0 if there is no snapshot."""
+        snapshot = self.raft.state.snapshot
+        return 0 if snapshot is None else snapshot.index
+
+    def entries(self) -> int:
+        """Return the number of entries applied since the last snapshot."""
+        return self.raft.state.applied - self.snapshot_index()
+
+    def is_leaderless(self) -> bool:
+        """Return whether the group has lost its quorum and has no leader.
+
+        The result is always False if a disk failure has halted this server.
+        """
+        return self.lacks_quorum and not self.raft.leader and self.health is not ReplicaHealth.HALTED
+
+    def exceeds_compaction_threshold(self, entries_max: int) -> bool:
+        """Return whether the log has enough entries or bytes to consider compaction.
+
+        If the stream's messages have not been moved from the snapshot to the body store yet, a replica is compacted
+        immediately. A single replica waits for one applied entry, so that its old log can repair the new one.
+        """
+        if self.body_store is not None and self.body_store.is_unused:
+            return self.entries() > 0 or self.has_other_voters()
+        large = _LARGE if self.body_store is None else _LARGE_INDEX // 2
+        entries = self.entries()
+        return entries >= entries_max or (entries > 0 and self.raft.state.store.entries_size >= large)
+
+    def is_worth_a_snapshot(self, size: int) -> bool:
+        """Return whether the log is large enough to justify writing a snapshot of ``size`` bytes.
+
+        The compaction threshold grows with the snapshot's size, so large snapshots are written rarely. Each member of a
+        group uses a different threshold so that the members do not all compact at the same time.
+        """
+        if self.body_store is not None and self.body_store.is_unused:
+            return True
+        raft = self.raft
+        position = raft.peers.index(raft.me) if raft.me in raft.peers else 0
+        size = size if self.body_store is None else min(size, _LARGE_INDEX)
+        return 8 * raft.state.store.entries_size >= (4 + position) * size
+
+    def has_other_voters(self) -> bool:
+        """Return whether the group has other voters, which also store the committed entries."""
+        peers = self.raft.peers
+        return len(peers) != 1 or peers[0] != self.raft.me
+
+    def other_members(self) -> list[ServerId]:
+        """Return the other members of the group, including the learners."""
+        return [each for each in self.raft.members.everybody() if each != self.raft.me]
+
+    def turn(self) -> int:
+        """Return this server's place in the order of early elections, which differs between groups."""
+        peers = self.raft.peers
+        return (peers.index(self.raft.me) + sum(self.name.encode())) % len(peers) if self.raft.me in peers else 0
+
+    def is_moving_off_removed_server(self, server: ServerId, members: Peers) -> bool:
+        """Return whether a stream is moving away from ``server`` and all its old servers have left the cluster.
+
+        If none of a stream's old servers is in ``members``, the new replicas can copy the stream only from a removed
+        server.
+        """
+        return server in self.origin and not any(each in members for each in self.origin)
+
+    def transfer_leadership(self, now: Nanos, *, for_any: bool) -> None:
+        """Transfer leadership to a responsive voter whose replica appears to be intact and caught up.
+
+        If no intact, caught-up voter exists and ``for_any`` is set, transfer leadership to any responsive voter.
+        """
+        raft, timeout = self.raft, 2 * self.raft.state.config.heartbeat
+        others = {peer: each for peer, each in raft.state.progress.items() if now - each.heard_at <= timeout}
+        members = [peer for peer in others if peer in raft.peers]
+        successors = [
+            peer for peer in members if not others[peer].asked and raft.commit - others[peer].match <= CAUGHT_UP
+        ]
+        chosen = successors or (members if for_any else [])
+        if chosen:
+            raft.transfer(max(chosen, key=lambda peer: others[peer].match), now)
+            self.schedule_processing()
+
+    def last_leader_contact_time(self) -> Nanos:
+        """Return the last time at which this server was the leader or received a message from a leader."""
+        return max(self.raft.state.heard_at, self.led_until)
+
+    def _on_raft_timer(self, now: Nanos) -> None:
+        self.raft.advance(now)
+        self.catch_up.record_own_commit(now)
+        self.schedule_processing()
+
+
+@final
+class GroupLog(Log[E], Generic[E]):
+    """An adapter that presents a Raft group as a ``Log``, which hides replication from the state machine."""
+
+    def __init__(self, group: Group, codec: Codec[E], locate: Callable[[Entry, E], None] | None = None) -> None:
+        """Wrap ``group``. ``locate`` is called with each committed entry and its decoded form."""
+        self._locate = locate
+        self._group = group
+        self._codec = codec
+        self._own: dict[int, tuple[bytes, E]] = {}
+        """The entries that this server proposed, cached by index so that they need not be decoded."""
+        self._journal = None if group.body_store is None else group.body_store.journal
+        self.has_journal = self._journal is not None
+        self._terms: list[tuple[int, int]] = []
+        """The first index and the term of each run of entries that is being applied, last run first."""
+
+    def propose(self, entry: E) -> int:
+        if self._group.state_health is ReplicaHealth.BROKEN:
+            return 0
+        data = self._codec.encode(entry)
+        index = self._group.raft.propose(data)
+        if index:
+            self._own[index] = (data, entry)
+            self._group.schedule_processing()
+        return index
+
+    def take_committed(self) -> list[tuple[int, E]]:
+        group = self._group
+        committed: list[tuple[int, E]] = []
+        if group.committed:
+            entries, group.committed = group.committed, []
+            group.applying = entries[0].index
+            if group.applying <= group.index_at_start:
+                old = [each for each in entries if each.index <= group.index_at_start]
+                entries, group.committed = old, entries[len(old) :]
+            self._terms = _term_start_indexes(entries)
+            if group.state_health is not ReplicaHealth.BROKEN:
+                committed = [(entry.index, self._decoded(entry)) for entry in entries]
+        if self._own and not group.raft.leads():
+            self._own = {}
+        return committed
+
+    def _decoded(self, entry: Entry) -> E:
+        data, own = self._own.pop(entry.index, (b"", None))
+        decoded = own if own is not None and data is entry.data else self._codec.decode(entry.data)
+        if self._locate is not None:
+            self._locate(entry, decoded)
+        return decoded
+
+    def record_last_seq_change(self, index: int, before: Seq, after: Seq) -> None:
+        terms = self._terms
+        while len(terms) > 1 and terms[-2][0] <= index:
+            terms.pop()
+        if self._journal is not None:
+            self._journal.pending.append((index, terms[-1][1], before, after))
+
+    def must_keep_entries_small(self) -> bool:
+        return True
+
+    def take_snapshot_to_restore(self) -> bytes | None:
+        return self._group.pop_pending_snapshot()
+
+    def erase(self, message: StoredMessage) -> None:
+        group = self._group
+        group.erased.append(message)
+        group.confirms_erasure |= group.raft.leads() and self._terms[0][1] == group.raft.term
+
+    def hands_over(self) -> bool:
+        raft = self._group.raft
+        return raft.state.transfer_to != NOBODY and not raft.halted
+
+    def leads(self) -> bool:
+        group = self._group
+        if not group.raft.leads() or group.committed or group.snapshot is not None:
+            return False
+        return group.state_health is not ReplicaHealth.BROKEN
+
+
+def _term_start_indexes(entries: list[Entry]) -> list[tuple[int, int]]:
+    """Return the first index and the term of each run of entries with the same term, last run first."""
+    if entries[0].term == entries[-1].term:
+        return [(entries[0].index, entries[0].term)]
+    firsts = {entry.term: entry.index for entry in reversed(entries)}
+    return [(index, term) for term, index in firsts.items()]

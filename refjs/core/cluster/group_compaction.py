@@ -1,0 +1,267 @@
+"""Applying a group's committed entries, and compacting the group's log once it is long.
+
+If a standalone server's disk loses messages, the server continues without them. A replica must not continue without
+lost messages, because the loss would then spread to the other replicas. The policies in ``cluster.recovery`` restore a
+replica's lost messages from the other replicas.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import final
+
+from refjs.core.cluster import snapshot_download
+from refjs.core.cluster.full_disk import (
+    attach_reclaimer_if_needed,
+    can_compact_early,
+    has_room_for_secure_delete,
+    has_room_to_compact,
+    reclaim_and_compress_step,
+)
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.logs import META, ClusterLogs
+from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.recovery import damaged_logs, message_repair
+from refjs.core.cluster.recovery.salvage import salvage_broken_leader
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.replica_work import Topic
+from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.durable_state import NO_PAST
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.codec import CorruptData
+from refjs.core.types.log_line import Level
+from refjs.core.types.message import LostMessage
+
+
+@final
+class GroupCompaction:
+    """Applies and compacts the logs of one server's groups.
+
+    A log is considered for compaction once it has ``entries_max`` entries or has grown large.
+    """
+
+    def __init__(self, logs: ClusterLogs, entries_max: int) -> None:
+        self._logs = logs
+        self._entries_max = entries_max
+
+    def apply_and_compact(self, group: Group, jetstream: JetStream) -> None:
+        """Apply the committed entries and compact the log if it is long. May raise ``DiskError``.
+
+        This method returns immediately if the group has nothing to apply or compact, which is the common case.
+        """
+        leads = group.raft.leads() and group.state_health is not ReplicaHealth.BROKEN
+        has_work = (
+            group.has_changes or group.raft.state.snapshot_wanted or group.work.is_due or group.has_reclaimable_space()
+        )
+        if not has_work and leads == group.was_leading:
+            return
+        group.was_leading = leads
+        try:
+            self._apply_entries_and_run_maintenance(group, jetstream)
+        except LostBodyError as error:
+            self._logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
+
+    def _apply_entries_and_run_maintenance(self, group: Group, jetstream: JetStream) -> None:
+        if group.name == META:
+            jetstream.apply_committed_metadata()
+        elif group.body_store is not None:
+            self._apply_and_check_lost_bodies(group, group.body_store, jetstream)
+        if group.dropped or group.raft.halted:
+            return
+        disk, bodies, is_low = self._logs.disk, group.body_store, False
+        if bodies is not None and (disk.is_low or bodies.reclaimer is not None):
+            is_low = attach_reclaimer_if_needed(disk, group, bodies, jetstream)
+        if group.erased and group.state_health is not ReplicaHealth.BROKEN:
+            self._erase_deleted_messages(group, jetstream)
+        if group.work.is_due:
+            self._run_transfers_and_repairs(group, jetstream)
+        # While a snapshot is being fetched or waits to be restored, the files no longer belong to the current replica.
+        is_replaced = group.work.download is not None or group.raft.state.restoring is not None
+        if not is_replaced and group.health < ReplicaHealth.BROKEN:
+            self._run_storage_maintenance(group, jetstream, is_low=is_low)
+
+    def _run_storage_maintenance(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
+        """Continue an erasure, offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
+        disk, bodies = self._logs.disk, group.body_store
+        if (
+            bodies is not None
+            and bodies.segments.usage.is_erasing
+            and bodies.room_awaited <= disk.free_bytes_including_reserve
+        ):
+            self._erase_deleted_messages(group, jetstream)
+        if group.raft.state.snapshot_wanted:
+            self._offer_snapshot(group, jetstream)
+        if group.exceeds_compaction_threshold(self._entries_max) and has_room_to_compact(disk, group):
+            self._compact_if_worthwhile(group, jetstream)
+        elif (size := group.raft.state.store.entries_size) >= disk.file_max and can_compact_early(disk, group, size):
+            # A small disk could not copy a larger file.
+            self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
+        if is_low:
+            reclaim_and_compress_step(disk, group, jetstream)
+            return
+        if group.body_store is not None and group.body_store.has_reclaimable_space():
+            self._reclaim_disk_space(group, group.body_store, jetstream)
+        if group.body_store is not None and not group.raft.halted:
+            self._compress_bodies(group, group.body_store, jetstream)
+
+    def _run_transfers_and_repairs(self, group: Group, jetstream: JetStream) -> None:
+        """Handle the notes from other replicas, and continue the snapshot transfers and repairs."""
+        logs, work, host = self._logs, group.work, jetstream.local_replica_for_group(group.name)
+        notes, work.notes, work.is_due, work.has_more = work.notes, [], False, False
+        if host is None:
+            return
+        for note in notes:
+            if group.raft.state.restoring is None and not group.raft.halted:
+                with suppress(CorruptData):  # The sender repeats its request, as if the note had been lost.
+                    _dispatch_replica_note(logs, group, host, note)
+        if group.raft.state.restoring is not None or group.raft.halted:
+            return
+        if work.sources:
+            snapshot_download.drop_unused_snapshots(group, logs.now)
+        snapshot_download.start_or_retry_download(logs, group, host)
+        if group.state_health is ReplicaHealth.BROKEN and not group.has_other_voters():
+            work.is_due = True
+            if group.raft.leads():
+                salvage_broken_leader(logs, group, host)
+        if (
+            group.state_health is ReplicaHealth.INCOMPLETE
+            and work.download is None
+            and logs.peers_support_replica_notes(group)
+        ):
+            message_repair.continue_repair(logs, group, host)
+
+    def _compress_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+        host = jetstream.local_replica_for_group(group.name)
+        if host is None:
+            body_store.is_busy = False
+        else:
+            body_store.compress_segments_step(host.replica)
+
+    def _apply_and_check_lost_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+        """Apply the committed entries, and raise an error if an entry needs a message that the disk has lost.
+
+        If one replica applied an entry without a message that the other replicas have, the replicas would diverge.
+        A single replica would diverge from its own past if it is replaying the entry after a restart.
+        """
+        body_store.is_shared = group.has_other_voters()
+        is_replay = len(group.committed) > 0 and group.committed[0].index <= group.work.replayed_to
+        body_store.is_strict = body_store.is_shared or is_replay
+        if group.work.download is not None or group.work.sources:
+            _abort_snapshot_transfers(group)
+        try:
+            jetstream.apply_committed_for_stream(group.name)
+        finally:
+            body_store.is_strict = False
+
+    def _compact_if_worthwhile(self, group: Group, jetstream: JetStream) -> None:
+        """Compact the log if compaction is worthwhile."""
+        size = jetstream.stream_size_bytes(group.name)
+        if group.is_worth_a_snapshot(size) and not self._advance_snapshot_preparation(group, jetstream):
+            self._compact_log(group, jetstream, size)
+
+    def _advance_snapshot_preparation(self, group: Group, jetstream: JetStream) -> bool:
+        """Return whether to postpone compaction because the snapshot is still being prepared incrementally.
+
+        Each call can do one step of preparing the snapshot.
+        """
+        host = jetstream.local_replica_for_group(group.name)
+        if host is None or not host.engine.incremental:
+            return False
+        return host.is_counting_pending() or (
+            group.body_store is not None and group.body_store.prepare_snapshot_step(host.replica)
+        )
+
+    def _offer_snapshot(self, group: Group, jetstream: JetStream) -> None:
+        """Provide a snapshot for the followers that need one."""
+        host = jetstream.local_replica_for_group(group.name)
+        if host is not None and self._logs.peers_support_replica_notes(group):
+            snapshot_download.announce_snapshot(self._logs, group, host)
+        elif group.health is not ReplicaHealth.INCOMPLETE:
+            self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
+            if host is not None:
+                self._offer_full_snapshot(group, jetstream)
+
+    def _offer_full_snapshot(self, group: Group, jetstream: JetStream) -> None:
+        """Offer a snapshot with all messages, which is the only kind that version 0.3.0 accepts."""
+        try:
+            whole = jetstream.encode_stream_snapshot(group.name)
+        except LostMessage as error:
+            self._logs.mark_damaged(group, str(error))
+            return
+        if whole is not None:
+            group.raft.offer(whole)
+            group.schedule_processing()
+
+    def _reclaim_disk_space(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+        """Do one step of reclaiming the disk space of removed messages, without waiting for new log entries."""
+        host = jetstream.local_replica_for_group(group.name)
+        if host is None or group.health > ReplicaHealth.FENCED:
+            body_store.gives_back = False
+        elif not body_store.drain_sparse_segment(host.replica) and not body_store.prepare_snapshot_step(host.replica):
+            group.compact_to_index_snapshot(host.replica, NO_PAST)
+            body_store.give_back()
+
+    def _erase_deleted_messages(self, group: Group, jetstream: JetStream) -> None:
+        """Erase securely deleted messages from the body store, the log and the retained compacted entries.
+
+        If the disk is too full, the erasure is postponed. A leader that must reply to the request never postpones it.
+        """
+        erased, group.erased = group.erased, []
+        is_promised, group.confirms_erasure = group.confirms_erasure, False
+        host, body_store = jetstream.local_replica_for_group(group.name), group.body_store
+        if host is None or body_store is None:
+            return
+        store = host.replica.stream.store
+        body_store.mark_for_erasure(erased)
+        if not is_promised and not has_room_for_secure_delete(self._logs.disk, group, store):
+            if erased:
+                text = "the disk is too full for a secure delete, so the message stays on the disk until space is freed"
+                self._logs.queue_group_log_line(group, Level.WARN, text)
+            return
+        snapshot_download.drop_unused_snapshots(group)
+        body_store.move_messages_before_erase(store)
+        group.compact_to_index_snapshot(host.replica, NO_PAST)
+        body_store.finish_secure_erase(store)
+        self._logs.fetch_missing_bodies(group, host.replica)
+
+    def _compact_log(self, group: Group, jetstream: JetStream, size: int) -> None:
+        """Replace the applied log entries with a snapshot.
+
+        For lagging followers, a stream keeps compacted entries on disk, up to a total of ``size`` bytes.
+        """
+        host = jetstream.local_replica_for_group(group.name)
+        if group.name == META:
+            group.raft.compact(group.raft.state.applied, jetstream.snapshot())
+            if not group.raft.halted:
+                self._logs.meta_compacted_at = self._logs.now
+                self._logs.delete_left_group_markers()
+        elif host is not None and group.body_store is not None:
+            group.compact_to_index_snapshot(host.replica, size)
+
+
+def _abort_snapshot_transfers(group: Group) -> None:
+    """End the snapshot transfers that the next entries or the next snapshot would invalidate."""
+    is_broken = group.state_health is ReplicaHealth.BROKEN
+    if group.snapshot is not None:  # Restoring it resets the body store.
+        group.work.download = None
+        snapshot_download.drop_unused_snapshots(group)
+    elif (group.committed and not is_broken) or group.raft.leads():
+        snapshot_download.abandon_download(group)
+
+
+def _dispatch_replica_note(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Pass a note to the module that owns its topic. A note of an unknown topic is ignored."""
+    if note.topic == Topic.PART_REQUEST:
+        snapshot_download.send_snapshot_part(logs, group, host, note)
+    elif note.topic == Topic.PART:
+        snapshot_download.receive_snapshot_part(logs, group, host, note)
+    elif note.topic == Topic.BODY_REQUEST:
+        message_repair.answer_body_request(logs, group, host, note)
+    elif note.topic == Topic.BODIES:
+        message_repair.store_received_bodies(logs, group, host, note)
+    elif note.topic == Topic.LOG_REQUEST:
+        damaged_logs.send_log_report(logs, group, note)
+    elif note.topic == Topic.LOG:
+        damaged_logs.receive_log_report(logs, group, host, note)

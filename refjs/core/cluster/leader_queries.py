@@ -1,0 +1,127 @@
+"""Queries for information that only stream leaders have, which are broadcast to all servers (CLU-RD-001)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias, final
+
+from refjs.core.cluster.events import SendPeer
+from refjs.core.cluster.messages import LeaderQuery, LeaderReply
+from refjs.core.cluster.roster import Roster
+from refjs.core.engine.cluster_view import ReplyCallback
+from refjs.core.engine.timers import Timer, Timers
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
+
+TIMEOUT: Final[Nanos] = 4 * SECOND
+"""How long a query waits for stream leaders to respond.
+
+A stream whose leader does not respond in time is omitted from the query's result.
+"""
+
+_FIRST_RETRY: Final[Nanos] = 20 * MILLISECOND
+"""The delay before a query is repeated for streams that had no leader. The delay doubles with each attempt."""
+
+Known: TypeAlias = Callable[[str, str], list[tuple[str, bytes]]]
+"""A function that answers a query about an account, with one response for each stream that this server leads."""
+
+
+@final
+class _Question:
+    """A pending query, with the responses received so far and the streams that have not responded."""
+
+    def __init__(
+        self, query: LeaderQuery, streams: list[str], callback: ReplyCallback, timer: Timer, deadline: Nanos
+    ) -> None:
+        self.query = query
+        self.deadline = deadline
+        self.silent: dict[ServerId, None] = {}
+        """The online servers that have not replied to the latest attempt."""
+        self.retry_delay = _FIRST_RETRY
+        self.awaited = dict.fromkeys(streams)
+        self.known: dict[str, bytes] = {}
+        self.callback = callback
+        self.timer = timer
+
+    def record_responses(self, known: list[tuple[str, bytes]]) -> bool:
+        """Record the responses in ``known``. Return whether every stream has now responded."""
+        for stream, text in known:
+            if stream in self.awaited:
+                del self.awaited[stream]
+                self.known[stream] = text
+        return not self.awaited
+
+
+@final
+class LeaderQueries:
+    """Sends this server's queries to stream leaders, and responds to queries from other servers.
+
+    Outgoing messages are appended to the list ``callback``.
+    """
+
+    def __init__(
+        self, roster: Roster, callback: list[SendPeer], timers: Timers, known: Known, admits: Callable[[int], bool]
+    ) -> None:
+        """Start with no pending queries.
+
+        ``admits`` takes the number of pending queries and returns whether another query is allowed.
+        """
+        self._known = known
+        self._admits = admits
+        self._roster = roster
+        self._timers = timers
+        self._number = 0
+        self._open: dict[int, _Question] = {}
+        self._on_reply = callback
+
+    def query_leaders(self, account: str, about: str, streams: list[str], callback: ReplyCallback, now: Nanos) -> None:
+        """Query this server and then all other servers about ``streams``.
+
+        The query is dropped if too many queries are already pending.
+        """
+        if not self._admits(len(self._open)):
+            return
+        self._number += 1
+        number = self._number
+        query, timer = (
+            LeaderQuery(self._roster.me, number, account, about),
+            Timer(partial(self._send_or_finish_query, number)),
+        )
+        self._open[number] = _Question(query, streams, callback, timer, now + TIMEOUT)
+        self._send_or_finish_query(number, now)
+
+    def has_pending(self) -> bool:
+        """Return whether any query is pending."""
+        return len(self._open) > 0
+
+    def _send_or_finish_query(self, number: int, now: Nanos) -> None:
+        question = self._open[number]
+        query = question.query
+        if now >= question.deadline or question.record_responses(self._known(query.account, query.about)):
+            self._finish_query(number)
+            return
+        self._on_reply += [SendPeer(other, query) for other in self._roster.others]
+        question.silent = {other: None for other in self._roster.others if self._roster.is_online(other, now)}
+        self._timers.set(question.timer, question.deadline)
+
+    def receive(self, message: LeaderQuery | LeaderReply, now: Nanos) -> None:
+        """Respond to another server's query, or record a response to one of this server's queries."""
+        if isinstance(message, LeaderQuery):
+            known = self._known(message.account, message.about)
+            self._on_reply.append(SendPeer(message.sender, LeaderReply(self._roster.me, message.number, known)))
+            return
+        question = self._open.get(message.number)
+        if question is None:
+            return
+        if question.record_responses(message.known):
+            self._finish_query(message.number)
+        elif message.sender in question.silent:
+            del question.silent[message.sender]
+            if not question.silent:  # All servers have replied, so the remaining streams are between two leaders.
+                self._timers.set(question.timer, min(now + question.retry_delay, question.deadline))
+                question.retry_delay *= 2
+
+    def _finish_query(self, number: int) -> None:
+        question = self._open.pop(number)
+        self._timers.set(question.timer, None)
+        question.callback(question.known)

@@ -1,0 +1,662 @@
+"""The logs of a clustered server. Each log is replicated by a Raft group and stored on the local disk.
+
+The Raft logs of memory streams are also stored on disk. If a Raft log were kept only in memory, a restarted server
+could vote with an empty log and cause acknowledged messages to be lost (docs/reference/divergences.md).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, final
+
+from refjs.core.cluster.group import Group, GroupLog
+from refjs.core.cluster.group_bodies import open_group_bodies, open_raft_log_file, snapshot_assignment_revision
+from refjs.core.cluster.messages import GroupMessage, ReplicaNote
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.placement import Candidate, choose, unique_tag_of
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.replica_work import IN_PARTS, Topic
+from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.waiting_founders import WaitingFounders
+from refjs.core.engine.logs import Logs, stream_open_error_text
+from refjs.core.engine.timers import Timers
+from refjs.core.errors.table import ApiError
+from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message, RequestVote
+from refjs.core.raft.node import Raft
+from refjs.core.replica.damaged_state import drop_lost_references
+from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
+from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.body_store import SEGMENT_SHIFT
+from refjs.core.storage.cipher import Keyring, WrongKey
+from refjs.core.storage.disk import Disk, DiskError, NotAllowed, Unreadable
+from refjs.core.storage.headroom import as_headroom_disk
+from refjs.core.storage.log import ClosedLog, Log
+from refjs.core.storage.store_format import MARKERS, STANDALONE_META, write_format_marker
+from refjs.core.types.capability import Capability
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.log_line import Level, LogLine
+from refjs.core.types.message import LostMessage
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.profile import Profile
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND, Nanos, ServerId
+
+_CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
+"""The clock skew allowed for when a stream's creation time is compared with this server's start time."""
+
+META: Final = "_meta_"
+"""The name of the meta group, which includes all servers and replicates the JetStream metadata."""
+
+GROUPS_MAX: Final = 1_000
+"""The maximum number of Raft groups for which vote requests are buffered.
+
+Without a limit, vote requests for groups that this server has left would stay in the buffer forever.
+"""
+
+_READY_BYTES: Final = 1 << 18
+"""The maximum bytes of a stream's committed entries to apply in one ``Node.step`` call.
+
+The limit is at least as large as the input of one ``Node.step`` call, so that applying entries keeps up with receiving
+them.
+"""
+LEFT: Final = "left.d/"
+"""The directory that records which Raft groups this server has left.
+
+The directory's name contains a dot so that it cannot clash with an account name.
+"""
+
+
+@final
+class EarlyVotes:
+    """Buffers each server's latest vote request for Raft groups that are not yet open on this server.
+
+    The first candidate of a new group requests votes immediately, and a group with empty logs needs a vote from every
+    member. With the vote request buffered, a slower server can vote as soon as it has opened the group, instead of
+    waiting seconds for the next request. Raft messages other than vote requests need no buffering, because they are
+    resent promptly.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, dict[ServerId, RequestVote]] = {}
+
+    def buffer_vote_request(self, group: str, message: Message) -> None:
+        """Buffer ``message`` for ``group`` if the message is a vote request."""
+        if not isinstance(message, RequestVote):
+            return
+        if group not in self._waiting and len(self._waiting) == GROUPS_MAX:
+            del self._waiting[next(iter(self._waiting))]
+        self._waiting.setdefault(group, {})[message.source] = message
+
+    def pop_vote_requests(self, group: str) -> list[RequestVote]:
+        """Return and clear the buffered vote requests for ``group``."""
+        return list(self._waiting.pop(group, {}).values()) if self._waiting else []
+
+
+@final
+class ClusterLogs(Logs):
+    """Opens the logs of this server's Raft groups and manages the groups."""
+
+    def __init__(
+        self, options: ClusterOptions, disk: Disk, keys: Keyring, roster: Roster, rng: Rng, now: Nanos
+    ) -> None:
+        """Initialize without opening any group.
+
+        Raise ``WrongKey``, without modifying any file, if a log needs an encryption key that is not available.
+        """
+        self._keys = keys
+        self._roster = roster
+        self._options = options
+        self._began = now
+        self._unapplied: list[Entry] = []
+        """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
+        self.disk = as_headroom_disk(disk)
+        self._disk = self.disk.disk_for_writes
+        self._rng = rng
+        self.now = now
+        self.groups: dict[str, Group] = {}
+        self.touched: list[Group] = []
+        """The Raft groups that may have something to send, fsync or apply.
+
+        Every group holds a reference to the ``touched`` list, so clear the list in place and never replace it.
+        """
+        self.timers = Timers()
+        """The timers for the Raft deadlines of all groups."""
+        self._early_votes = EarlyVotes()
+        self._founders = WaitingFounders()
+        self._lines: list[LogLine] = []
+        self.left_out: set[ServerId] = set()
+        """The other servers that are cut off from the meta leader together with this server.
+
+        The ``left_out`` set is empty unless this server has no meta leader while other servers report one.
+        """
+        self._kept: dict[ServerId, tuple[int, int]] = {}
+        """For each server, the total number of streams that it holds and the number of those that are replicated."""
+        self.short: dict[str, list[ServerId]] = {}
+        """The Raft groups of under-replicated streams, each with the servers that the stream was removed from.
+
+        Only removals that this server has applied since it started are recorded.
+        """
+        self.meta_compacted_at: Nanos = 0
+        """The time at which this server last compacted the meta log, or 0 if it has not done so since it started."""
+        self.fault = ""
+        """The reason why the disk failed, or an empty string if the disk works."""
+        self._reencrypt_logs()
+
+    def _reencrypt_logs(self) -> None:
+        """Re-encrypt all logs with the current key, so that the previous key is not needed after this startup."""
+        try:
+            names = [name for name in self._disk.list("") if not name.startswith((LEFT, MARKERS, STANDALONE_META))]
+            groups = {name.rpartition("/")[0] for name in names if "/log" in name}
+        # Some stream's directory is inaccessible, so re-encrypt only the meta log now. Each stream's log is
+        # re-encrypted when the stream is opened.
+        except (NotAllowed, Unreadable):
+            groups = {META}
+        logs = [open_raft_log_file(self._disk, group, self._keys) for group in sorted(groups)]
+        for log in logs:
+            with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
+                log.check()
+        write_format_marker(self._disk, is_new=not groups)
+        for log in logs:
+            with suppress(NotAllowed, Unreadable):
+                log.open_with_current_key()
+
+    def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+        if self._disk.list("streams/"):
+            self.log(Level.WARN, "JetStream streams that were stored in standalone mode are not served in cluster mode")
+        log = GroupLog(
+            self._open_raft_group(META, [] if self._options.joins else self._options.servers), MetadataCodec()
+        )
+        meta = self.groups[META]
+        memory_log = meta.raft.state.memory_log
+        # A fenced log may end before the creation of a stream whose files this server has lost too.
+        meta.index_at_start = 0 if meta.raft.fenced else memory_log.last_index
+        self._unapplied = memory_log.slice(memory_log.base_index + 1, memory_log.last_index)
+        return log, []
+
+    def open_group(
+        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+    ) -> tuple[Log[GroupEntry], Replica]:
+        try:
+            return self._open_stream_group(assignment, config, profile)
+        except (NotAllowed, Unreadable, WrongKey) as error:
+            return self._take_stream_offline(assignment, error), Replica(config, assignment.timestamp, profile)
+
+    def _take_stream_offline(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
+        """Take a stream offline on this server because its files are unusable, and leave the files untouched.
+
+        The server tries to open the stream's files again at the next restart.
+        """
+        text = (
+            f"JetStream stream {assignment.log_label} is offline on this server because its files are unusable: {error}"
+        )
+        self.log(Level.ERROR, text)
+        return ClosedLog(stream_open_error_text(error), hidden=True)
+
+    def _open_stream_group(
+        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+    ) -> tuple[Log[GroupEntry], Replica]:
+        files, is_initial_member = self._disk.list(f"{assignment.group}/"), self._is_initial_member(assignment)
+        for name in files:
+            with suppress(Unreadable):  # the other replicas can restore damaged data
+                self._disk.read_part(name, 0, 1)
+        if not files:
+            self._disk.replace(_joined_marker_file(assignment), b"%d" % assignment.revision)
+        servers = _to_server_ids(assignment.initial_members) if is_initial_member else []
+        is_new = is_initial_member and not files and self._is_new_stream(assignment)
+        group = self._open_raft_group(assignment.group, servers, is_new=is_new)
+        log = GroupLog(group, GroupCodec(), group.assign_message_locations)
+        raft = group.raft
+        if (
+            not is_initial_member and raft.last_index == 0
+        ):  # Check the log rather than the files, because a crash may have left partly created files.
+            raft.await_leader(assignment.term)
+        is_first = (
+            is_initial_member and self._choose_first_election_candidate(assignment, is_new=is_new) == self._options.me
+        )
+        begins = is_first and raft.last_index == 0
+        if (
+            begins or not group.has_other_voters()
+        ):  # a group with one voter does not need to wait for an election timeout
+            raft.campaign_now(self.now)
+        else:
+            raft.campaign_soon(group.turn(), self.now)
+        if is_initial_member and raft.last_index == 0 and not is_new:
+            self._founders.add(group, assignment, self.now)
+        self._founders.forget_unopened_stream(assignment.group)
+        self.follow(assignment)
+        return log, Replica(config, assignment.timestamp, profile, group.body_store)
+
+    def defer_opening(self, assignment: AssignStream) -> None:
+        if self._options.me in assignment.initial_members and assignment.group not in self.groups:
+            self._founders.record_unopened_stream(assignment, is_new=self._is_new_stream(assignment))
+
+    def _is_initial_member(self, assignment: AssignStream) -> bool:
+        has_left = self._read_revision_file(_left_marker_file(assignment.group)) > 0
+        return assignment.is_founding_member(self._options.me, self.placement_revision(assignment), has_left=has_left)
+
+    def _is_new_stream(self, assignment: AssignStream) -> bool:
+        """Return whether the stream was created after this server started.
+
+        A server cannot have lost any data of a stream that was created after the server started. A stream is known to
+        be new if the meta log entry that creates it comes after all entries that were on disk at startup.
+        """
+        meta = self.groups[META]
+        is_younger = 0 < meta.index_at_start < meta.applying
+        return assignment.revision == 1 and (is_younger or assignment.timestamp > self._began + _CLOCKS_DIFFER)
+
+    def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
+        group = self.groups[assignment.group]
+        bodies, work = group.stream_body_store, group.work
+        is_downloaded, bodies.downloaded, bodies.is_shared = (
+            snapshot is bodies.downloaded,
+            b"",
+            group.has_other_voters(),
+        )
+        replica = bodies.restore(snapshot, profile)
+        store = replica.stream.store
+        replica.stream.count_lost(work.lost)
+        work.lost, known = [], list(work.damaged_segments)
+        work.clear_damage()
+        # Without the lost messages, the entries after the snapshot could have other outcomes than they had at first.
+        if store.lost:
+            work.remains = store
+            self.mark_damaged(group, "its index is damaged", ReplicaHealth.BROKEN)
+            return Replica(replica.stream.config, assignment.timestamp, profile, bodies)
+        if damage := drop_lost_references(replica):
+            self.queue_group_log_line(group, Level.ERROR, damage)
+        if bodies.segments.usage.is_erasing:
+            group.raft.state.store.forget_past()  # A power failure can have undone the deletion of the old log files.
+            bodies.resume_erasure(store)
+        if group.has_other_voters():
+            unrepaired = {number: "its repair is not finished" for number in known if number in bodies.segments.usage}
+            for number, problem in (unrepaired if is_downloaded else bodies.segments.find_damage()).items():
+                work.damaged_segments[number] = False
+                self.mark_damaged(group, problem)
+            self.fetch_missing_bodies(group, replica)
+        return replica
+
+    def mark_damaged(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
+        """Record that this replica has lost data and must be restored from another replica."""
+        if group.mark_damaged(health):
+            is_local = health is ReplicaHealth.INCOMPLETE and self.peers_support_replica_notes(group)
+            source = "of the damaged messages from the other replicas" if is_local else "from the leader"
+            action = (
+                f"requesting a snapshot {source}" if group.has_other_voters() else "continuing from what can be read"
+            )
+            self.queue_group_log_line(group, Level.ERROR, f"{damage}; {action}")
+            group.is_damage_logged = True
+        group.schedule_transfer_or_repair()
+
+    def start_segment_repair(self, group: Group, replica: Replica, loss: LostMessage) -> None:
+        """Start the repair of the segment in which a message cannot be read."""
+        message = replica.stream.store.get(loss.seq) if group.state_health is not ReplicaHealth.BROKEN else None
+        if message is not None and loss.seq not in group.work.unreadable:
+            if message.location:
+                group.work.damaged_segments[message.location >> SEGMENT_SHIFT] = False
+            self.mark_damaged(group, f"message {loss.seq} cannot be read")
+
+    def fetch_missing_bodies(self, group: Group, replica: Replica) -> None:
+        """Start fetching the messages whose bodies this replica does not have."""
+        pages = replica.stream.store.pages
+        if pages is not None and pages.missing and group.has_other_voters():
+            self.mark_damaged(group, f"{len(pages.missing)} messages are missing")
+
+    def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
+        group = self.groups[assignment.group]
+        if not group.has_other_voters():
+            return False
+        self.start_segment_repair(group, replica, loss)
+        if not self.peers_support_replica_notes(group):
+            group.transfer_leadership(self.now, for_any=True)
+        return True
+
+    def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
+        self.mark_damaged(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
+        return True
+
+    def peers_support_replica_notes(self, group: Group) -> bool:
+        """Return whether no member of ``group`` is known to run a version that cannot read a ``ReplicaNote``."""
+        return not any(self._roster.lacks_capability(each, Capability.REPLICA_NOTES) for each in group.other_members())
+
+    def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
+        """Send a note to another replica of ``group``, if that server can read it."""
+        if self._roster.has_capability(peer, Capability.REPLICA_NOTES):
+            self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
+
+    def queue_replica_note(self, note: ReplicaNote) -> None:
+        """Queue a note for its group, which handles it after applying the committed entries."""
+        group = self.groups.get(note.group)
+        is_open = group is not None and group.body_store is not None and group.raft.state.open and not group.raft.halted
+        if group is not None and is_open and not self._should_ignore_server(note.group, group, note.sender):
+            group.work.notes.append(note)
+            group.schedule_transfer_or_repair()
+
+    def repeat_or_drop_snapshot_offers(self, group: Group, messages: list[Message]) -> list[Message]:
+        """Repeat each snapshot announcement with every heartbeat, and send none to a server that cannot read it."""
+        adjusted: list[Message] = []
+        for message in messages:
+            progress = group.raft.state.progress.get(message.target)
+            transfer = None if progress is None else progress.snapshot_transfer
+            is_announced = transfer is not None and transfer.snapshot.data == IN_PARTS
+            if not _is_snapshot_offer(message):
+                adjusted.append(message)
+            if transfer is None or not is_announced or not isinstance(message, (AppendEntries, InstallSnapshot)):
+                continue
+            if self._roster.has_capability(message.target, Capability.REPLICA_NOTES):
+                adjusted.append(InstallSnapshot(message.source, message.target, group.raft.term, transfer.snapshot))
+            elif not self.peers_support_replica_notes(group):
+                group.raft.cancel_snapshot(transfer.snapshot.index)
+                group.schedule_processing()
+        return adjusted
+
+    def flush_journals_and_retry(self) -> None:
+        """Write the sequence journals, and retry the requests between replicas that have had no answer."""
+        for group in self.groups.values():
+            if group.body_store is not None and not group.raft.halted:
+                group.body_store.flush_journal()
+                if group.work.offer is not None or group.work.sources or group.state_health:
+                    group.schedule_transfer_or_repair()
+
+    def prepare_restart(self) -> None:
+        self.flush_journals_and_retry()
+
+    def follow(self, assignment: AssignStream) -> None:
+        group = self.groups.get(assignment.group)
+        if group is None:  # the group's files are unusable
+            return
+        self._founders.update_assignment(assignment)
+        group.wanted = () if assignment.move is None else tuple(sorted(_to_server_ids(assignment.peers)))
+        group.origin = () if assignment.move is None else tuple(_to_server_ids(assignment.move.origin))
+        if group.revision != assignment.revision:
+            group.restore_two_voter_quorum()
+        group.revision, group.progress = assignment.revision, None
+        group.settled = assignment.revision if assignment.move is None else group.settled
+        group.schedule_processing()
+
+    def receive_raft_message(self, message: GroupMessage) -> None:
+        """Deliver a Raft message to its group. Buffer a vote request if the group is not open yet."""
+        group = self.groups.get(message.group)
+        if self._should_ignore_server(message.group, group, message.message.source):
+            return
+        if group is None or not group.raft.state.open:
+            self._early_votes.buffer_vote_request(message.group, message.message)
+        elif isinstance(message.message, InstallSnapshot) and _is_snapshot_offer(message.message):
+            known = group.work.offer
+            if known is None or known.term <= message.message.term:
+                group.work.offer = message.message
+                group.schedule_transfer_or_repair()
+        else:
+            group.raft.step(message.message, self.now)
+            group.schedule_if_work_pending()
+
+    def _should_ignore_server(self, name: str, group: Group | None, server: ServerId) -> bool:
+        """Return whether to ignore Raft messages from ``server``.
+
+        A server that was removed from the cluster may still act as a leader, so its Raft messages are ignored. If this
+        server and the sender were removed from the cluster together, this server also ignores the sender's messages.
+        """
+        known = self.groups.get(META)
+        if known is None:  # JetStream is disabled
+            return False
+        meta = known.raft
+        if server in meta.peers or server in meta.members.learners:
+            return server in self.left_out and name != META
+        if group is None or name == META:
+            return self._has_or_expects_leader(meta)
+        return not group.is_moving_off_removed_server(server, meta.members.everybody())
+
+    def _has_or_expects_leader(self, meta: Raft) -> bool:
+        """Return whether a known cluster member is the meta leader or may soon be elected meta leader.
+
+        A lagging server may not know yet that the current meta leader has joined the cluster. A server therefore
+        accepts meta group messages from unknown servers once the known members have been silent for an election
+        timeout.
+        """
+        if not meta.peers or meta.leader == meta.me:
+            return len(meta.peers) > 0
+        timeout = self._options.election_min if meta.leader else self._options.election_max + self._options.heartbeat
+        return self.now < meta.state.heard_at + timeout and (not meta.leader or meta.leader in meta.peers)
+
+    def on_group_fsync_done(self, group: Group, ticket: int) -> None:
+        """Report a completed fsync to a group, and deliver any vote requests that were buffered for the group."""
+        group.raft.synced(ticket, self.now)
+        for request in self._early_votes.pop_vote_requests(group.name):
+            group.raft.step(request, self.now)
+        group.schedule_if_work_pending()
+
+    def _choose_first_election_candidate(self, assignment: AssignStream, *, is_new: bool) -> str:
+        """Return the server that starts the first election of a new Raft group.
+
+        The first candidate is chosen by hashing the group's name, which spreads stream leaders across the servers. An
+        offline server is passed over, unless this server may just have started and not yet know who is online.
+        """
+        members = assignment.initial_members
+        first = sum(assignment.group.encode()) % len(members)
+        order = _to_server_ids(members[first:] + members[:first])
+        return next((each for each in order if is_new and self._roster.is_online(each, self.now)), order[0])
+
+    def _open_raft_group(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
+        file, cipher = open_raft_log_file(self._disk, name, self._keys).open_with_current_key()
+        store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
+        rules = self._options.rules
+        # A server with an empty log may have lost its entries and could vote for a candidate that lacks them.
+        if self._options.joins:
+            rules = replace(rules, guard_empty_votes=True)
+        config = RaftConfig(
+            self._options.me,
+            tuple(sorted(servers)),
+            election_min=self._options.election_min,
+            election_max=self._options.election_max,
+            heartbeat=self._options.heartbeat,
+            prevote=self._options.cautious,
+            sticky=self._options.cautious,
+            window=self._options.window,
+            snapshot_part=max(self._options.snapshot_part, len(IN_PARTS)),
+            retain_entries=self._options.retain_entries,
+            ready_bytes=0 if name == META else _READY_BYTES,
+            # The meta leader announces commits immediately, so that all replicas of a new stream exist before the
+            # stream's first election.
+            prompt_commit=name == META or self._options.prompt_commit,
+            rules=rules,
+        )
+        recovered = store.recover()
+        recovered.is_new_group = is_new or (recovered.is_new_group and len(servers) > 0)
+        if recovered.repaired:
+            self.log(Level.WARN, f"JetStream group {name}: {recovered.repaired}")
+        is_damaged = recovered.damage != "" or recovered.hard_state_lost
+        if is_damaged:
+            damage = recovered.damage or "the stored term and vote are lost"
+            self.log(Level.ERROR, f"JetStream group {name}: {damage}; this server cannot vote until it is healed")
+        raft = Raft.start(config, store, recovered, self._rng.split(), self.now)
+        group = Group(name, raft, self.touched)
+        group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
+        if name != META:
+            group.body_store = open_group_bodies(self._disk, name, file, cipher, store)
+        self.groups[name] = group
+        group.schedule_processing()
+        return group
+
+    def refresh_group_timer_and_state(self, group: Group) -> None:
+        """Update a group's leadership times, timer and fault status after the group was processed."""
+        if group.dropped:
+            return
+        if not group.raft.leads():
+            if group.is_alone and group.raft.leader not in ("", self._options.me):
+                group.restore_two_voter_quorum()
+            group.led_until = self.now if group.led_since else group.led_until
+            group.led_since = 0
+        elif not group.led_since:
+            group.led_since = self.now
+        if self._founders.waiting or self._founders.unopened:
+            self._founders.postpone_election(group, self.now)
+            if group.name == META and group.catch_up.is_current(self.now):
+                self._founders.allow_founder_elections(self.now)
+        deadline = group.raft.next_deadline()
+        if deadline != group.timer.deadline:
+            self.timers.set(group.timer, deadline)
+        self.fault = self.fault or group.raft.halted
+        if group.is_damage_logged and group.health is ReplicaHealth.WHOLE:
+            group.is_damage_logged = False
+            self.log(Level.INFO, f"JetStream group {group.name} is healed")
+
+    def end(self) -> None:
+        """Halt all groups after a disk failure or shutdown, so that other servers take over leadership immediately."""
+        for group in self.groups.values():
+            group.raft.halt(DiskError(self.fault or "JetStream is shut down"))
+            group.schedule_processing()
+
+    def log(self, level: Level, text: str) -> None:
+        """Queue a line for the server log."""
+        self._lines.append(LogLine(level, text))
+
+    def queue_group_log_line(self, group: Group, level: Level, text: str) -> None:
+        """Queue a line about ``group`` for the server log."""
+        self.log(level, f"JetStream group {group.name}: {text}")
+
+    def take_lines(self) -> list[LogLine]:
+        """Return and clear the queued log lines."""
+        lines, self._lines = self._lines, []
+        return lines
+
+    def drop_group(self, assignment: AssignStream) -> None:
+        self._founders.forget_unopened_stream(assignment.group)
+        group = self.groups.pop(assignment.group, None)
+        if group is not None:
+            group.dropped = True
+            self.timers.set(group.timer, None)
+        self._delete_group_files(assignment.group, assignment.revision)
+
+    def drop_deleted(self, known: set[str]) -> None:
+        """Delete the files of streams that were deleted while this server was behind on the meta log.
+
+        A stream counts as deleted if an old meta log entry names it but the newer meta snapshot does not. The files of
+        other unknown streams are kept, because those streams may have been created after the meta snapshot.
+        """
+        base, codec = self.groups[META].raft.state.memory_log.base_index, MetadataCodec()
+        replaced = [each for each in self._unapplied if each.index <= base and each.kind is EntryKind.NORMAL]
+        self._unapplied = [each for each in self._unapplied if each.index > base]
+        named = {codec.decode(each.data).group for each in replaced}
+        for group in sorted(named - known - set(self.groups) - {""}):
+            self._delete_group_files(group, 1)
+
+    def _delete_group_files(self, group: str, revision: int) -> None:
+        with suppress(NotAllowed, Unreadable):  # inaccessible files remain on disk as orphans
+            files = self._disk.list(f"{group}/")
+            if files:
+                self._disk.replace(_left_marker_file(group), b"%d" % revision)
+            for name in files:
+                self._disk.remove(name)
+            # Fsync the deletion. Otherwise, a power failure could bring back the files of a stream that is no longer in
+            # the metadata.
+            if files:
+                self._disk.sync_now()
+
+    def delete_left_group_markers(self) -> None:
+        """Delete the files that record which Raft groups this server has left.
+
+        The records of departed groups are needed only while a restart could replay old stream assignments from the meta
+        log. Once the meta log has been compacted, the old stream assignments can no longer be replayed.
+        """
+        for name in self._disk.list(LEFT):
+            self._disk.remove(name)
+
+    def placement_revision(self, assignment: AssignStream) -> int:
+        """Return the revision of the assignment that placed the stream on this server, or 0 if there is none."""
+        return self._read_revision_file(_joined_marker_file(assignment))
+
+    def _read_revision_file(self, name: str) -> int:
+        """Return the revision number stored in the file ``name``: 0 if the file is missing, 1 if it is damaged."""
+        try:
+            data = self._disk.read(name) or b"0"
+        except Unreadable:
+            return 1
+        return int(data) if data.isdigit() else 1
+
+    def choose(
+        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
+    ) -> list[str] | ApiError:
+        spread, everybody = self._options.spread, self._placement_candidates()
+        taken = [unique_tag_of(each, spread) for each in everybody if each.server in beside]
+        return choose(config, [each for each in everybody if each.server not in without], keep, spread, taken)
+
+    def _placement_candidates(self) -> list[Candidate]:
+        """Return the cluster's members as candidates for stream placement."""
+        candidates = []
+        for server in self.groups[META].raft.members.everybody():
+            kept, replicated = self._kept.get(server, (0, 0))
+            online = self._roster.is_online(server, self.now)
+            candidates.append(Candidate(server, self._roster.status(server), online, kept, replicated))
+        return candidates
+
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
+        """Update the number of streams that each server holds."""
+        shared = delta if len(assignment.peers) > 1 else 0
+        for peer in map(ServerId, assignment.peers):
+            kept, replicated = self._kept.get(peer, (0, 0))
+            self._kept[peer] = kept + delta, replicated + shared
+        if delta > 0 and assignment.revision > 1:  # a new stream always has all of its configured replicas
+            self._track_under_replicated(assignment)
+
+    def _track_under_replicated(self, assignment: AssignStream) -> None:
+        if len(assignment.peers) >= decode_stream_config(assignment.config).num_replicas:
+            self.short.pop(assignment.group, None)
+            return
+        members, before = self.groups[META].raft.members.everybody(), self.short.get(assignment.group, [])
+        had_it = [*before, *_to_server_ids(assignment.replica_servers())]
+        self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
+
+    def has_kept(self, assignment: AssignStream) -> bool:
+        with suppress(NotAllowed, Unreadable):  # ignore the file if it cannot be read
+            since = self._disk.read(_joined_marker_file(assignment)) if assignment.revision > 1 else b""
+            return since.isdigit() and int(since) < assignment.revision
+        return False
+
+    def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+        if self._options.me in assignment.replica_servers():
+            return True
+        group = self.groups.get(assignment.group)
+        if adopted is None or group is None:
+            return False
+        return assignment.should_server_keep_replica(
+            self._options.me, max(adopted, last_unapplied_revision(group), self.placement_revision(assignment))
+        )
+
+
+def last_unapplied_revision(group: Group) -> int:
+    """Return the latest revision of the stream's assignment that is stored but not yet applied, or 0.
+
+    After a restart, a replica applies no log entries until its group has a leader, even if the entries were
+    acknowledged. A restarted replica may not have restored its snapshot yet either, so the snapshot is searched too.
+    """
+    state, codec = group.raft.state, GroupCodec()
+    begun_with = 0 if state.restoring is None else snapshot_assignment_revision(state.restoring.data)
+    held = state.memory_log.slice(state.applied + 1, state.memory_log.last_index)
+    entries = [codec.decode(each.data) for each in held if each.kind is EntryKind.NORMAL]
+    return max([entry.revision for entry in entries if isinstance(entry, Adopt)], default=begun_with)
+
+
+def _is_snapshot_offer(message: Message) -> bool:
+    """Return whether ``message`` announces a snapshot that must be fetched in parts (``cluster.snapshot_download``)."""
+    return isinstance(message, InstallSnapshot) and message.parts == 1 and message.snapshot.data == IN_PARTS
+
+
+def _joined_marker_file(assignment: AssignStream) -> str:
+    """Return the name of the file that records which assignment revision placed the stream on this server."""
+    return f"{assignment.group}/since"
+
+
+def _left_marker_file(group: str) -> str:
+    """Return the name of the file that records which assignment revision removed this server from ``group``.
+
+    The record of leaving a group is kept for as long as a restart could replay older assignments from the meta log.
+    """
+    return f"{LEFT}{group}"
+
+
+def _to_server_ids(names: list[str]) -> list[ServerId]:
+    return [ServerId(name) for name in names]

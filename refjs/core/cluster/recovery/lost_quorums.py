@@ -1,0 +1,141 @@
+"""Detection of Raft groups that have lost their quorum, and the advisories that report the loss (EVT-ADV-013).
+
+The lost-quorum advisory is repeated until the group has a quorum again. While a stream has no leader, every server that
+still has the stream's messages serves direct gets.
+"""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from refjs.core.account.subscription import Receiver, Subscription
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.logs import META, ClusterLogs
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.roster import Roster
+from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.node import Raft
+from refjs.core.raft.state import Role
+from refjs.core.types.log_line import Level
+from refjs.core.types.message import Message
+from refjs.core.types.units import SECOND, Nanos
+
+TIMEOUT: Final[Nanos] = 10 * SECOND
+"""How long a group may be without a quorum before an advisory is published (CLU-MET-005).
+
+The lost-quorum advisory is repeated at the same interval.
+"""
+
+_ALONE: Final = (
+    "JetStream has not established contact with a meta leader: most servers are offline, or this server was removed"
+)
+
+
+@final
+class LostQuorums:
+    """Marks the groups that have lost their quorum, and tracks when each loss was last reported."""
+
+    def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
+        self._logs = logs
+        self._roster = roster
+        self._reported_at: dict[str, Nanos] = {}
+        self._leaderless_streams = LeaderlessStreams()
+
+    def publish_advisories(self, jetstream: JetStream, now: Nanos) -> None:
+        """Publish an advisory for each stream that has lost its quorum.
+
+        Every remaining replica publishes its own lost-quorum advisory, because the stream has no leader to do so.
+        """
+        reported, self._reported_at = self._reported_at, {}
+        is_left_out = _is_leaderless(self._logs.groups[META], now) and self._roster.is_meta_leader_reported(now)
+        self._logs.left_out = self._roster.peers_without_meta_leader(now) if is_left_out else set()
+        for group in self._logs.groups.values():
+            is_lost = _is_quorum_lost(group, now)
+            # A server that is cut off from a working cluster does not answer clients, because the other servers will.
+            group.lacks_quorum = is_lost and not is_left_out
+            if is_lost:
+                last = reported.get(group.name)
+                if last is None:
+                    _reapply_entries_after_restart(group)
+                if last is None or now - last >= TIMEOUT:
+                    self._report_lost_quorum(group, jetstream, again=last is not None)
+                    last = now
+                self._reported_at[group.name] = last
+        leaderless = [group.name for group in self._logs.groups.values() if group.is_leaderless()]
+        hosts = {name: host for name in leaderless if (host := jetstream.local_replica_for_group(name)) is not None}
+        self._leaderless_streams.set_direct_get_streams(hosts)
+
+    def _report_lost_quorum(self, group: Group, jetstream: JetStream, *, again: bool) -> None:
+        """Publish a lost-quorum advisory for a stream, or log a warning for the meta group.
+
+        A non-voting member publishes no advisory, because it cannot know whether the group has a quorum.
+        """
+        raft, host = group.raft, jetstream.local_replica_for_group(group.name)
+        if host is not None and raft.me in raft.peers and group.health is not ReplicaHealth.HALTED:
+            host.leader_advisory_publisher().publish_quorum_lost(again=again)
+        elif group.name == META and not again:
+            self._logs.log(Level.WARN, _ALONE)
+
+
+def _reapply_entries_after_restart(group: Group) -> None:
+    """Apply the entries that a replica had applied before it restarted, so that it does not report an empty stream."""
+    raft = group.raft
+    if group.body_store is not None and group.health is ReplicaHealth.WHOLE and raft.commit < raft.last_index:
+        group.learn_commit_from_journal()
+        group.schedule_processing()
+
+
+def _is_quorum_lost(group: Group, now: Nanos) -> bool:
+    """Return whether the group has had no quorum for too long, or has not yet recovered from losing its quorum."""
+    if group.lacks_quorum and not group.raft.leader:
+        return True
+    heard_at = (
+        _last_quorum_contact(group.raft, now) if group.raft.role is Role.LEADER else group.last_leader_contact_time()
+    )
+    return now - heard_at >= TIMEOUT
+
+
+def _is_leaderless(group: Group, now: Nanos) -> bool:
+    """Return whether the group has had no known leader for at least two heartbeat intervals."""
+    return not group.raft.leader and now - group.last_leader_contact_time() >= 2 * group.raft.state.config.heartbeat
+
+
+def _last_quorum_contact(raft: Raft, now: Nanos) -> Nanos:
+    """Return the last time at which the leader had contact with a quorum, counting the leader itself."""
+    heard = [now if peer == raft.me else raft.state.progress[peer].heard_at for peer in raft.peers]
+    return sorted(heard, reverse=True)[raft.state.members.quorum - 1]
+
+
+@final
+class LeaderlessStreams:
+    """The leaderless streams for which this server serves direct gets, keyed by Raft group (CLU-RD-003).
+
+    While a stream has a leader, only the leader responds to direct gets, so a direct get is as fresh as any other read.
+    """
+
+    def __init__(self) -> None:
+        self._hosts: dict[str, StreamHost] = {}
+        self._subscriptions: dict[str, list[Subscription]] = {}
+
+    def set_direct_get_streams(self, hosts: dict[str, StreamHost]) -> None:
+        """Serve direct gets for the streams in ``hosts``, and stop serving them for all other streams."""
+        for group in [group for group, host in self._hosts.items() if hosts.get(group) is not host]:
+            host = self._hosts.pop(group)
+            for subscription in self._subscriptions.pop(group):
+                host.account.unsubscribe(subscription)
+        for group, host in hosts.items():
+            if group not in self._hosts and host.replica.stream.config.allow_direct:
+                self._hosts[group] = host
+                self._subscriptions[group] = direct_get_subscriptions(host.name, _make_direct_get_handler(host))
+                host.account.add_subscriptions(self._subscriptions[group])
+
+
+def _make_direct_get_handler(host: StreamHost) -> Receiver:
+    def receive(message: Message) -> bool:
+        """Serve a direct get. Look up the replica on each call, because installing a snapshot replaces it."""
+        direct = DirectGet(host.engine, host.account, host.replica.stream, host.remove_unreadable_message)
+        return direct.receive(message)
+
+    return receive

@@ -1,0 +1,169 @@
+"""The meta leader's duties: adding servers to the cluster, and moving replicas off servers that were removed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, final
+
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.logs import META, ClusterLogs
+from refjs.core.cluster.membership_change import reshape
+from refjs.core.cluster.messages import GroupAbandoned, GroupMembersFinal
+from refjs.core.cluster.roster import Roster
+from refjs.core.errors.table import ApiError
+from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.jetstream.api.stream_moves import make_move_entry
+from refjs.core.replica.metadata_entries import AssignStream, FinalizeStream, RemoveStream
+from refjs.core.types.log_line import Level
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import MINUTE, Nanos, ServerId
+
+ABSENCE: Final[Nanos] = 5 * MINUTE
+"""How long a removed server must wait before it can rejoin the cluster (CLU-MET-009)."""
+
+
+@final
+class MembershipManager:
+    """Manages the cluster's membership while this server is the meta leader.
+
+    On a server that is not the meta leader, the membership manager only tracks which servers were removed.
+    """
+
+    def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
+        self._logs = logs
+        self._roster = roster
+        self._members: dict[ServerId, None] = {}
+        self._removed: dict[ServerId, Nanos] = {}
+        self._unknown_servers: dict[ServerId, None] = {}
+
+    def reconcile_membership(self, jetstream: JetStream, now: Nanos) -> None:
+        """Add new servers, move streams off removed servers, and add replicas to under-replicated streams."""
+        meta = self._logs.groups[META]
+        self._detect_and_drop_removed_servers(meta, now)
+        self._prune_under_replicated(jetstream)
+        if not meta.raft.leads():
+            return
+        voters, learners = meta.raft.peers, meta.raft.members.learners
+        self._complete(jetstream, now)
+        there = self._eligible_online_servers(now)
+        wanted = tuple(sorted({*voters, *learners, *there}))  # a server omitted from this list would be removed
+        if (wanted, ()) != (voters, learners):
+            reshape(meta.raft, wanted, now, away=tuple([each for each in learners if each not in there]))
+            meta.schedule_processing()
+        self._move_from_removed(jetstream, meta, now)
+
+    def _complete(self, jetstream: JetStream, now: Nanos) -> None:
+        """Add one replica to each under-replicated stream for which a suitable server exists.
+
+        A stream is never placed back on a server that it was removed from, because the operator is draining that server
+        (CLU-CHG-007).
+        """
+        # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``, so
+        # check all of its streams.
+        short, asleep = self._logs.short, jetstream.disabled_accounts_with_streams()
+        away = [str(server) for server in self._members if not self._roster.is_online(server, now)]
+        for known in jetstream.assignments() if short or asleep else []:
+            if known.move is None and (known.group in short or known.account in asleep):
+                chosen = self._choose_peers_with_added_replica(known, [*away, *short.get(known.group, [])])
+                if chosen:
+                    jetstream.propose(make_move_entry(known, known.config, chosen, now))
+
+    def _choose_peers_with_added_replica(self, known: AssignStream, unfit: list[str]) -> list[str]:
+        """Return the stream's servers plus one new server, or an empty list if none is needed or available."""
+        without = [server for server in unfit if server not in known.peers]
+        if all(server in known.peers or server in without for server in self._members):
+            return []
+        config = decode_stream_config(known.config)
+        if len(known.peers) >= config.num_replicas:
+            return []
+        chosen = self._logs.choose(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
+        return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
+
+    def _prune_under_replicated(self, jetstream: JetStream) -> None:
+        """Drop deleted streams and former cluster members from the record of under-replicated streams."""
+        short = self._logs.short
+        if short:
+            groups = [known.group for known in jetstream.assignments() if known.group in short]
+            self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
+
+    def record_committed_members(self, meta: Group) -> None:
+        """Record the cluster's committed members as soon as they change.
+
+        The periodic membership check alone would miss a server that is added and removed between two checks.
+        """
+        members = meta.raft.state.members
+        if members.last_change <= meta.raft.commit:
+            self._members.update(dict.fromkeys(members.now.everybody()))
+
+    def _detect_and_drop_removed_servers(self, meta: Group, now: Nanos) -> None:
+        members = dict.fromkeys(meta.raft.members.everybody())
+        for gone in [server for server in self._members if server not in members]:
+            self._removed[gone] = now
+            text = f"JetStream cluster server {gone} was removed; it can rejoin in {format_duration(ABSENCE)}"
+            self._logs.log(Level.INFO, text)
+            for group in self._logs.groups.values():  # messages from the removed server are ignored from now on
+                group.raft.lose(gone, now)
+                group.schedule_processing()
+        self._members = members
+
+    def _eligible_online_servers(self, now: Nanos) -> list[ServerId]:
+        """Return the online servers that are eligible to be members of the cluster."""
+        there = [server for server in self._roster.others if self._can_host_streams(server, now)]
+        return [server for server in there if now - self._removed.get(server, -ABSENCE) >= ABSENCE]
+
+    def _can_host_streams(self, server: ServerId, now: Nanos) -> bool:
+        """Return whether a server is online, is not leaving, and does not belong to another cluster.
+
+        A server without JetStream always reports that it is leaving.
+        """
+        status = self._roster.status(server)
+        if status is None or status.leaving or not self._roster.is_online(server, now):
+            return False
+        if server in self._members or not status.leader or status.leader in self._members:
+            return True
+        if status.leader not in self._removed:  # a removed leader does not indicate a different cluster
+            self._warn_foreign_server(server, status.leader)
+        return False
+
+    def _warn_foreign_server(self, server: ServerId, leader: str) -> None:
+        """Log a warning, once, that ``server`` belongs to another cluster.
+
+        Two clusters are never merged automatically, because only an operator can decide which cluster's metadata to
+        keep.
+        """
+        if server not in self._unknown_servers:
+            self._unknown_servers[server] = None
+            text = (
+                f"JetStream server {server} belongs to another cluster, led by {leader}: "
+                "it can join only with an empty store"
+            )
+            self._logs.log(Level.WARN, text)
+
+    def _move_from_removed(self, jetstream: JetStream, meta: Group, now: Nanos) -> None:
+        """Move streams off removed servers. A stream keeps fewer replicas if no replacement is available."""
+        members = [str(server) for server in meta.raft.members.everybody()]
+        for assignment in jetstream.assignments():
+            left = [peer for peer in assignment.peers if peer in members]
+            if left and len(left) < len(assignment.peers):
+                jetstream.propose(
+                    make_move_entry(
+                        assignment, assignment.config, self._choose_replacement_peers(assignment, left), now
+                    )
+                )
+
+    def _choose_replacement_peers(self, assignment: AssignStream, left: list[str]) -> list[str]:
+        chosen = self._logs.choose(decode_stream_config(assignment.config), left)
+        return left if isinstance(chosen, ApiError) else chosen
+
+    def record_change_complete(self, jetstream: JetStream, message: GroupMembersFinal) -> None:
+        """Record in the metadata that a group has completed its membership change."""
+        known = jetstream.assignment_for_group(message.group)
+        if jetstream.leads() and known is not None and known.move is not None and known.revision == message.revision:
+            jetstream.propose(FinalizeStream(known.account, known.name, known.group, known.revision, message.term))
+
+    def remove_failed_restore(self, jetstream: JetStream, message: GroupAbandoned) -> None:
+        """Remove a stream whose restore failed from the metadata (STR-RST-004)."""
+        known = jetstream.assignment_for_group(message.group)
+        if jetstream.leads() and known is not None and known.upload is not None:
+            jetstream.propose(RemoveStream(known.account, known.name, known.group))

@@ -1,0 +1,85 @@
+"""Continuing without a majority after an operator has declared the other servers lost (CLU-MET-010).
+
+An operator lowers the meta group's quorum with ``META.RESCUE``. The lowered quorum lasts five minutes, and the operator
+must remove the lost servers from the cluster within that time. A stream lowers its own quorum automatically if a
+majority of its servers was removed from the cluster. An election among servers with empty logs normally needs every
+vote, but it does not wait for removed servers. One of two replicas continues alone if the stream has lost its quorum
+and an operator has taken it off the other server (CLU-CHG-011).
+"""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.logs import META, ClusterLogs, last_unapplied_revision
+from refjs.core.cluster.membership_change import Change, can_continue_as_sole_voter
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.engine.engine import Engine
+from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import MINUTE, Nanos
+
+RESCUE: Final[Nanos] = 5 * MINUTE
+
+
+def begin_quorum_override(meta: Group, quorum: int, now: Nanos) -> None:
+    """Temporarily lower the meta group's quorum to ``quorum`` servers, and start an election immediately."""
+    meta.rescued_until = now + RESCUE
+    meta.raft.lower_quorum(quorum, now)
+    meta.schedule_processing()
+
+
+@final
+class QuorumOverride:
+    """Manages the groups on this server that have permanently lost their majority."""
+
+    def __init__(self, logs: ClusterLogs, engine: Engine) -> None:
+        self._logs = logs
+        self._engine = engine
+
+    def end_if_expired(self, jetstream: JetStream, now: Nanos) -> None:
+        """Restore the meta group's quorum if the operator's override has expired.
+
+        Also lower the quorum of each stream that has lost its majority because servers were removed from the cluster.
+        """
+        meta = self._logs.groups[META]
+        if meta.rescued_until and (now >= meta.rescued_until or not meta.raft.state.members.lowered):
+            meta.rescued_until = 0
+            meta.raft.lower_quorum(0, now)
+            meta.schedule_processing()
+            quorum = meta.raft.state.members.quorum
+            self._engine.log(Level.WARN, f"JetStream metadata: unsafe quorum rescue stopped, quorum is {quorum}")
+        if meta.raft.leader:
+            members = meta.raft.members.everybody()
+            for group in self._logs.groups.values():
+                if group.wanted:
+                    # A removed server is ignored, so there is no need to wait until the quorum counts as lost.
+                    is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
+                    group.is_alone = (group.is_alone or is_stuck) and _can_continue_as_sole_voter(group, jetstream)
+                    known: set[str] = {*(() if group.is_alone else members), *group.wanted}
+                    group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
+                    if group.is_leaderless() or group.is_alone:
+                        self._lower_quorum_to_remaining(group, known, now)
+                else:
+                    group.is_alone = False
+                    group.raft.give_up(())
+
+    def _lower_quorum_to_remaining(self, group: Group, known: set[str], now: Nanos) -> None:
+        """Lower a group's quorum to a majority of its remaining voters, ignoring servers that were removed."""
+        raft = group.raft
+        left = [peer for peer in raft.peers if peer in known]
+        if raft.me in left and len(left) < raft.state.members.quorum:
+            gone = ", ".join(peer for peer in raft.peers if peer not in known)
+            self._engine.log(Level.WARN, f"JetStream group {group.name} continues without removed servers: {gone}")
+            raft.lower_quorum(len(left) // 2 + 1, now)
+            group.schedule_processing()
+
+
+def _can_continue_as_sole_voter(group: Group, jetstream: JetStream) -> bool:
+    raft, host = group.raft, jetstream.local_replica_for_group(group.name)
+    if host is None or group.health is not ReplicaHealth.WHOLE:
+        return False
+    adopted = max(host.replica.revision, last_unapplied_revision(group))
+    change = Change(group.origin, group.wanted, group.revision)
+    return can_continue_as_sole_voter(raft.members, raft.me, change, settled=group.settled, adopted=adopted)

@@ -1,0 +1,130 @@
+"""Rebuilds a stream from its checkpoint and its readable log entries, if no other replica has more."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, final
+
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.logs import ClusterLogs
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.durable_state import NO_PAST
+from refjs.core.raft.messages import Entry, EntryKind, Snapshot
+from refjs.core.replica.damaged_replay import (
+    drop_unreadable_totals,
+    replay_entry_after_loss,
+    rewind_unused_stream,
+    skip_lost_entry,
+)
+from refjs.core.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
+from refjs.core.replica.entries import Adopt, GroupCodec
+from refjs.core.replica.locations import count_messages
+from refjs.core.replica.replica import Replica
+from refjs.core.stream import paging
+from refjs.core.types.log_line import Level
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.units import Seq
+
+
+@final
+class Salvaged(NamedTuple):
+    """A checkpoint of the rebuilt stream, and a description of what was lost."""
+
+    state: bytes
+    loss: str
+
+
+def read_intact_entries(group: Group) -> dict[int, Entry]:
+    """Return the readable entries of a group's log after its snapshot."""
+    state = group.raft.state
+    index, entries = group.snapshot_index() + 1, dict[int, Entry]()
+    while index <= state.memory_log.base_index:
+        read = state.store.read(index, state.config.batch_bytes)
+        entries |= {entry.index: entry for entry in read}
+        index += max(len(read), 1)
+    return entries | {each.index: each for each in state.memory_log.slice(index, state.memory_log.last_index)}
+
+
+def apply_readable_entries(
+    group: Group, host: StreamHost, entries: dict[int, Entry], last: int, hidden: int = 0
+) -> Salvaged:
+    """Apply the readable ``entries`` up to the index ``last`` to the group's checkpoint.
+
+    The sequence journal keeps every message at its original sequence. If the journal does not cover a lost entry, the
+    messages after that entry are dropped, and ``hidden`` more sequences are skipped, so that none is used twice.
+    """
+    bodies, checkpoint = group.stream_body_store, group.raft.state.store.checkpoint()
+    facts, codec = bodies.read_journal(), GroupCodec()
+    replica = _restore_or_create_replica(bodies, checkpoint, host)
+    drop_lost_references(replica)
+    updates = _read_assignment_updates(entries, last)
+    # Several replicas must rebuild the same state, but their copies of the metadata can differ.
+    latest = host.assignment if len(host.assignment.replica_servers()) == 1 else None
+    is_adrift, dropped = False, 0
+    for index in range(group.snapshot_index() + 1, last + 1):
+        entry, fact = entries.get(index), facts.get(index)
+        if fact is not None and (replica.revision or entry is None or is_adrift):
+            last_seq = fact.before if entry is not None else fact.after
+            rewind_unused_stream(replica, last_seq)
+            replica.stream.lose(last_seq)
+            is_adrift, dropped = False, 0
+        if entry is None:
+            is_adrift = fact is None
+            skip_lost_entry(replica, updates, latest)
+        elif entry.kind is EntryKind.NORMAL:
+            decoded = codec.decode(entry.data)
+            if fact is None or fact.after > fact.before:
+                drop_unreadable_totals(replica, decoded)
+            if fact is not None:
+                replay_entry_after_loss(replica, decoded, fact.after)
+                replica.stream.lose(fact.after if replica.revision else 0)
+            elif is_adrift and count_messages(decoded):
+                dropped += count_messages(decoded)
+            else:
+                replay_entry_after_loss(replica, decoded, None)
+            paging.make_room(replica.stream.store)
+    if is_adrift and replica.stream.config.mirror is None:  # A mirror fetches the messages again.
+        replica.stream.lose(replica.stream.store.last_seq + dropped + hidden)
+    recount_consumer_pending(replica)
+    replica.terminated.clear()
+    if replica.erased or bodies.segments.usage.is_erasing:
+        bodies.mark_for_erasure(replica.erased)
+        bodies.move_messages_before_erase(replica.stream.store)
+    group.work.lost = replica.stream.lost
+    return Salvaged(bodies.save_index_snapshot(replica), _describe_lost_messages(sorted(replica.stream.lost)))
+
+
+def _restore_or_create_replica(bodies: GroupBodies, checkpoint: bytes, host: StreamHost) -> Replica:
+    assignment, profile = host.assignment, host.replica.profile
+    if checkpoint:
+        return bodies.restore(checkpoint, profile)
+    bodies.clear()
+    return Replica(decode_stream_config(assignment.config), assignment.timestamp, profile, bodies)
+
+
+def _read_assignment_updates(entries: dict[int, Entry], last: int) -> list[Adopt]:
+    codec, updates = GroupCodec(), list[Adopt]()
+    for index in sorted(entries):
+        if index <= last and entries[index].kind is EntryKind.NORMAL:
+            decoded = codec.decode(entries[index].data)
+            if isinstance(decoded, Adopt):
+                updates.append(decoded)
+    return updates
+
+
+def _describe_lost_messages(lost: list[Seq]) -> str:
+    return f"messages {format_ranges(lost)} are lost" if lost else "no message is lost"
+
+
+def salvage_broken_leader(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    """Make a broken leader continue from what it can read, because no other replica is intact."""
+    raft = group.raft
+    state, loss = apply_readable_entries(group, host, read_intact_entries(group), raft.state.applied)
+    raft.compact(raft.state.applied, state, NO_PAST, again=True)
+    if raft.halted or raft.state.snapshot is None:
+        return
+    group.stream_body_store.finish_index_snapshot()
+    logs.queue_group_log_line(group, Level.ERROR, f"no replica is intact, so the stream was rebuilt: {loss}")
+    head = raft.state.snapshot
+    raft.state.restoring = Snapshot(head.index, head.term, head.members, state)
+    group.schedule_processing()

@@ -1,0 +1,188 @@
+"""Brings a follower up to date with a snapshot that it fetches in parts (docs/decisions/0035).
+
+The leader's ``InstallSnapshot`` only announces the snapshot. The follower holds that message back, and builds a
+checkpoint of its own from the parts (``replica.snapshot_parts``). It then gives Raft the message with that checkpoint
+as its data. To Raft, this is a message that the network has delayed, so none of Raft's rules change.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from refjs.core.cluster.group import Group
+from refjs.core.cluster.logs import ClusterLogs
+from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.recovery.damaged_logs import read_surviving_bodies
+from refjs.core.cluster.recovery.message_repair import read_body_or_repair
+from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.replica_work import IN_PARTS, Download, Topic
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.raft.follower import needs_snapshot
+from refjs.core.raft.messages import InstallSnapshot, Snapshot
+from refjs.core.replica.snapshot_parts import Position, SnapshotBuilder, SnapshotSource
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.codec import CorruptData, Reader, Writer
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.log_line import Level
+from refjs.core.types.units import SECOND, Nanos, Seq
+
+_PATIENCE_MIN: Final[Nanos] = SECOND
+_PATIENCE_MAX: Final[Nanos] = 8 * SECOND
+"""The wait for a part doubles after each attempt, so that repeated parts do not flood a slow link."""
+_IDLE_MAX: Final[Nanos] = 20 * SECOND
+"""A snapshot that no follower has read for this long is dropped, because it keeps unused segments on disk."""
+
+
+# -- the leader -------------------------------------------------------------------------------------------------------
+
+
+def announce_snapshot(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    """Announce a snapshot. It is taken only when a follower asks for it, because the follower may be down."""
+    if group.work.wants_source:
+        _create_snapshot_source(logs, group, host)
+    group.raft.offer(IN_PARTS)
+    group.work.has_announced = True
+    group.schedule_processing()
+
+
+def _create_snapshot_source(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    applied, work = group.raft.state.applied, group.work
+    work.wants_source = False
+    if applied not in work.sources:
+        group.compact_to_index_snapshot(host.replica, host.replica.stream.store.bytes)
+        work.sources[applied] = SnapshotSource(host.replica), logs.now
+        group.stream_body_store.segments.usage.prevent_deletion()
+
+
+def send_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Answer a follower's request for the next part of a snapshot."""
+    raft, work = group.raft, group.work
+    term, index, held, seq, offset = Reader(note.body).u64s()
+    if term != raft.term or index not in raft.snapshots_in_flight() or group.state_health is ReplicaHealth.BROKEN:
+        return
+    if index == raft.state.applied:
+        _create_snapshot_source(logs, group, host)
+    if index not in work.sources:  # The stream has changed since the announcement.
+        work.wants_source = True
+        raft.cancel_snapshot(index)
+        group.schedule_processing()
+        return
+    source, config = work.sources[index][0], raft.state.config
+    work.sources[index] = source, logs.now
+    size, writer = config.snapshot_part * config.snapshot_window, Writer()
+    writer.blob(note.body)
+    writer.write_raw_bytes(
+        source.read_part(Position(held, seq, offset), size, partial(read_body_or_repair, logs, group, host))
+    )
+    logs.send(note.sender, group, Topic.PART, writer.to_bytes())
+
+
+def drop_unused_snapshots(group: Group, now: Nanos = 0) -> None:
+    """Drop the leader's snapshots that are finished or idle at ``now``. Without ``now``, drop all of them."""
+    work, in_flight = group.work, group.raft.snapshots_in_flight()
+    for index, (_, read_at) in list(work.sources.items()):
+        if not now or index not in in_flight or now - read_at > _IDLE_MAX:
+            del work.sources[index]
+            if not work.sources:
+                group.stream_body_store.segments.usage.allow_deletion()
+            if not now and index in in_flight:
+                work.wants_source = True
+                group.raft.cancel_snapshot(index)
+                group.schedule_processing()
+
+
+# -- the follower -----------------------------------------------------------------------------------------------------
+
+
+def abandon_download(group: Group) -> None:
+    """Discard the fetched parts, because the replica is about to change in another way."""
+    download, group.work.download = group.work.download, None
+    if download is not None:
+        group.stream_body_store.roll_back_to_snapshot(download.checkpoint)
+
+
+def start_or_retry_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    """Start fetching the snapshot that the leader has announced, or ask again for a part that has not arrived."""
+    raft, work, offer = group.raft, group.work, group.work.offer
+    if offer is None:
+        return
+    if not needs_snapshot(raft.state, offer):  # Raft ignores the data, and tells the leader to stop.
+        work.offer = None
+        raft.step(offer, logs.now)
+        group.schedule_processing()
+        return
+    if work.download is None and not raft.lags():
+        # After a restart, the log may have committed entries that are not applied yet. They need not be fetched again.
+        group.learn_commit_from_journal()
+    if raft.lags():
+        work.is_due = True
+        return
+    if work.download is not None and work.download.index > offer.snapshot.index:
+        abandon_download(group)  # The builder may have removed messages that an older snapshot still has.
+    download = work.download or _begin_download(group, host, reuses_messages=True)
+    if download.index != offer.snapshot.index:
+        download.builder.resume_with_newer_snapshot()
+        download.index, download.ask_at, download.patience = offer.snapshot.index, 0, _PATIENCE_MIN
+    if logs.now >= download.ask_at:
+        download.ask_at, download.patience = logs.now + download.patience, min(2 * download.patience, _PATIENCE_MAX)
+        logs.send(offer.source, group, Topic.PART_REQUEST, _encode_part_request(offer, download))
+
+
+def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) -> Download:
+    bodies, replica, checkpoint = group.stream_body_store, host.replica, b""
+    # The checkpoint ends the journal that gives these messages their sequences.
+    survivors = read_surviving_bodies(group, derives=replica.stream.can_read_or_rewrite_bodies())
+    if group.state_health is not ReplicaHealth.BROKEN and group.raft.state.applied:
+        checkpoint = group.compact_to_index_snapshot(replica, replica.stream.store.bytes)
+    bodies.is_shared = True
+    store = bodies.clone_store_from_snapshot(checkpoint, replica.profile) if checkpoint and reuses_messages else None
+    if store is None or not len(store) or store.lost:
+        bodies.mark_all_unused()  # The files stay until the next checkpoint, because the current one refers to them.
+        store = MessageStore(replica.stream.config.storage, 0, bodies)
+    download = group.work.download = Download(SnapshotBuilder(store, bodies.stream_bodies), checkpoint, survivors)
+    return download
+
+
+def _encode_part_request(offer: InstallSnapshot, download: Download) -> bytes:
+    writer = Writer()
+    writer.u64s([offer.term, offer.snapshot.index, *download.builder.position])
+    return writer.to_bytes()
+
+
+def _find_local_message_body(
+    logs: ClusterLogs, group: Group, host: StreamHost, survivors: dict[Seq, bytes], seq: Seq
+) -> bytes | None:
+    """Return the follower's copy of a body that the leader cannot read."""
+    body = read_body_or_repair(logs, group, host, seq)
+    return survivors.get(seq) if body is None else body
+
+
+def receive_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Store a part from the leader, and install the snapshot after its last part."""
+    offer, download, reader = group.work.offer, group.work.download, Reader(note.body)
+    if offer is None or download is None or download.index != offer.snapshot.index:
+        return
+    if reader.blob() != _encode_part_request(offer, download) or not needs_snapshot(group.raft.state, offer):
+        return
+    builder, bodies = download.builder, group.stream_body_store
+    download.ask_at, download.patience = 0, _PATIENCE_MIN
+    try:
+        builder.apply_part(
+            reader.read_remaining(), partial(_find_local_message_body, logs, group, host, download.survivors)
+        )
+        bodies.rotate_segment_if_full()
+        if not builder.is_complete:
+            return
+        state = bodies.save_downloaded_snapshot(builder.store, builder.finish(), group.raft.state.applied)
+    except (CorruptData, LostBodyError) as error:
+        logs.queue_group_log_line(group, Level.WARN, f"{error}; fetching all messages from the leader")
+        abandon_download(group)
+        _begin_download(group, host, reuses_messages=False)
+        return
+    head, group.work.offer, group.work.download = offer.snapshot, None, None
+    snapshot = Snapshot(head.index, head.term, head.members, state)
+    group.raft.step(InstallSnapshot(offer.source, offer.target, offer.term, snapshot), logs.now)
+    if not group.raft.halted:
+        bodies.finish_index_snapshot()
+    group.schedule_processing()

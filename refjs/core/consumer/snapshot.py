@@ -1,0 +1,75 @@
+"""The canonical encoding of a consumer's state, used for snapshots, state digests and copies."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from refjs.core.consumer.consumer import Consumer, Start
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.types.plain import decode_consumer_config, encode_config
+from refjs.core.types.records import SequenceInfo
+
+
+def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None = None) -> None:
+    """Append the canonical encoding of ``consumer``. If ``num_pending`` is given, it overrides the consumer's count."""
+    writer.text(consumer.name)
+    writer.blob(encode_config(consumer.config))
+    writer.i64(consumer.created)
+    writer.i64(consumer.timestamp)
+    writer.u64(consumer.revision)
+    writer.u64(consumer.next_seq)
+    writer.u64s(list(consumer.first))
+    _write_sequence_info(writer, consumer.delivered)
+    _write_sequence_info(writer, consumer.ack_floor)
+    writer.u64(consumer.num_pending if num_pending is None else num_pending)
+    writer.u64(len(consumer.pending))
+    for seq, pending in consumer.pending.items():
+        writer.u64(seq)
+        writer.u64(pending.consumer_seq)
+        writer.i64(pending.deadline)
+    writer.u64s(list(consumer.pending.iter_redelivery_queue()))
+    writer.u64(len(consumer.deliveries))
+    for seq, count in sorted(consumer.deliveries.items()):
+        writer.u64(seq)
+        writer.u64(count)
+    writer.u64s(sorted(consumer.exhausted))
+
+
+def read_consumer(reader: Reader) -> Consumer:
+    """Decode a consumer that ``write_consumer`` encoded."""
+    name = reader.text()
+    config = decode_consumer_config(reader.blob())
+    created, timestamp, revision, next_seq = reader.i64(), reader.i64(), reader.u64(), reader.u64()
+    consumer = Consumer(name, config, created, Start(next_seq, 0, []))
+    consumer.timestamp = timestamp
+    consumer.revision = revision
+    consumer.first = OrderedDict.fromkeys(reader.u64s())
+    consumer.delivered = _read_sequence_info(reader)
+    consumer.ack_floor = _read_sequence_info(reader)
+    consumer.num_pending = reader.u64()
+    for _ in range(reader.count()):
+        consumer.pending.add(reader.u64(), reader.u64(), reader.i64())
+    for seq in reader.u64s():
+        consumer.pending.queue(seq)
+    for _ in range(reader.count()):
+        seq = reader.u64()
+        consumer.deliveries[seq] = reader.u64()
+    consumer.exhausted = dict.fromkeys(reader.u64s())
+    return consumer
+
+
+def fork(consumer: Consumer) -> Consumer:
+    """Return an independent copy of ``consumer``."""
+    writer = Writer()
+    write_consumer(writer, consumer)
+    return read_consumer(Reader(writer.to_bytes()))
+
+
+def _write_sequence_info(writer: Writer, position: SequenceInfo) -> None:
+    writer.u64(position.consumer_seq)
+    writer.u64(position.stream_seq)
+    writer.i64(position.last_active)
+
+
+def _read_sequence_info(reader: Reader) -> SequenceInfo:
+    return SequenceInfo(reader.u64(), reader.u64(), reader.i64())

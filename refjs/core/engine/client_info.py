@@ -1,0 +1,86 @@
+"""The client details that appear in system events and advisories (EVT-GEN-006)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.core.account.connection_kind import ConnectionKind, TlsState
+from refjs.core.engine.connection import Connection
+from refjs.core.types.json_members import Members, json_array
+
+_TYPES: Final = {ConnectionKind.CLIENT: "nats", ConnectionKind.WEBSOCKET: "websocket"}
+
+
+def client_type(kind: ConnectionKind) -> str:
+    """Return the name of a client's protocol, or an empty string if the connection is not a client."""
+    return _TYPES.get(kind, "")
+
+
+def redacted_login_user(connection: Connection) -> str:
+    """Return the user that logged in or tried to log in. An authentication token is redacted."""
+    if connection.admitted is not None and connection.admitted.user:
+        return connection.admitted.user
+    options = connection.options
+    return options.user or options.nkey or ("[REDACTED]" if options.auth_token else "")
+
+
+def jwt_and_issuer(connection: Connection) -> tuple[str, str]:
+    """Return the connection's user JWT and the JWT's issuer key, or two empty strings if it has no JWT.
+
+    The JWT that an auth callout returned is not shown. Outside operator mode, the account stands in for its issuer.
+    """
+    admitted = connection.admitted
+    if admitted is None or admitted.claims is None:
+        return "", ""
+    if admitted.by_callout:
+        return "", admitted.claims.claims.issuer if connection.account.config.token else admitted.account
+    return connection.options.jwt, admitted.claims.claims.issuer
+
+
+def connz_jwt_and_issuer(connection: Connection) -> tuple[str, str]:
+    """Return ``jwt_and_issuer`` for ``/connz``, which omits a bearer JWT because anyone who reads it could log in."""
+    jwt, issuer_key = jwt_and_issuer(connection)
+    return "" if connection.admitted is not None and connection.admitted.is_bearer else jwt, issuer_key
+
+
+def jwt_tags_of(connection: Connection) -> list[str]:
+    """Return the tags in the connection's user JWT."""
+    admitted = connection.admitted
+    return [] if admitted is None or admitted.claims is None else list(admitted.claims.claims.tags)
+
+
+def certificates_json(tls: TlsState) -> str:
+    """Return the peer's TLS certificate details as JSON, or an empty string if the peer sent no certificate."""
+    if not tls.certificates:
+        return ""
+    members = Members()
+    members.text("subject", tls.subject)
+    from hashlib import sha256  # noqa: PLC0415 - loads OpenSSL, which a server without TLS does not need
+
+    members.text("spki_sha256", tls.key_pin)
+    members.text("cert_sha256", sha256(tls.certificates[0]).hexdigest())
+    return json_array([members.to_json()])
+
+
+def client_json(connection: Connection, *, rtt: bool = True) -> str:
+    """Return a client's details as a JSON object, in the format of system events."""
+    members = Members()
+    members.add_timestamp("start", connection.started)
+    members.text("host", connection.host)
+    members.number("id", connection.id)
+    members.text("acc", connection.account.name)
+    members.add_string_if_set("user", redacted_login_user(connection))
+    members.add_string_if_set("name", connection.options.name)
+    members.add_string_if_set("lang", connection.options.lang)
+    members.add_string_if_set("ver", connection.options.version)
+    members.add_int_if_nonzero("rtt", connection.rtt if rtt else 0)
+    if connection.stopped:
+        members.add_timestamp("stop", connection.stopped)
+    jwt, issuer_key = jwt_and_issuer(connection)
+    members.add_string_if_set("jwt", jwt)
+    members.add_string_if_set("issuer_key", issuer_key)
+    members.text("name_tag", connection.account.tag)
+    members.add_strings_if_set("tags", jwt_tags_of(connection))
+    members.text("kind", "Client" if client_type(connection.kind) else "Leafnode")
+    members.add_string_if_set("client_type", client_type(connection.kind))
+    return members.to_json()

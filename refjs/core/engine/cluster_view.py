@@ -1,0 +1,247 @@
+"""The interface through which the JetStream API inspects and changes the cluster (CLU).
+
+Each ``ClusterView`` method either answers immediately from local state or delivers its result later through a callback.
+``SingleServer`` implements ``ClusterView`` for a standalone server, so most services do not need to know whether the
+server is clustered. The few services that check ``is_standalone`` have a comment that explains why.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeAlias, final
+
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.types.capability import Capability
+from refjs.core.types.config import Placement, StreamConfig
+
+if TYPE_CHECKING:
+    from refjs.core.engine.cluster_state import ConsumerList, GroupView
+    from refjs.core.replica.metadata_entries import AssignStream
+    from refjs.core.types.records import GroupInfo, PeerInfo
+
+ReplyCallback: TypeAlias = Callable[[dict[str, bytes]], None]
+"""A callback that receives the responses of the stream leaders, keyed by stream name.
+
+A stream is omitted from the responses if its leader did not respond in time.
+"""
+
+
+class ClusterView(ABC):
+    """The queries and operations that a cluster provides to the JetStream API."""
+
+    is_standalone: bool = False
+    """Whether the server runs without a cluster."""
+
+    @abstractmethod
+    def groups(self) -> list[GroupView]:
+        """Return the Raft groups of this server, for monitoring."""
+
+    @abstractmethod
+    def describe(self, assignment: AssignStream) -> GroupInfo | None:
+        """Return a stream's cluster info as this server sees it, or None on a standalone server (CLU-INF-001)."""
+
+    @abstractmethod
+    def members(self, group: str) -> list[PeerInfo]:
+        """Return the sorted member list of a Raft group, according to this server's local state."""
+
+    @abstractmethod
+    def understands(self, server: str, capability: Capability) -> bool:
+        """Return whether the server called ``server`` has ``capability``.
+
+        The answer is no if that server has not connected to this server since this server started.
+        """
+
+    @abstractmethod
+    def all_understand(self, capability: Capability, group: str = "") -> bool:
+        """Return whether all present and incoming members of a local Raft group have ``capability``.
+
+        Without ``group``, the question covers every known server, with or without JetStream.
+        """
+
+    @abstractmethod
+    def leader_of(self, assignment: AssignStream) -> str:
+        """Return the name of a stream's leader, or an empty string if this server knows of no leader."""
+
+    @abstractmethod
+    def leaderless(self, assignment: AssignStream) -> bool:
+        """Return whether a stream has had no leader for long enough that clients should get an error (CLU-RD-002)."""
+
+    @abstractmethod
+    def damaged(self, assignment: AssignStream) -> bool:
+        """Return whether a stream has no leader because its only replica, on this server, has a damaged log."""
+
+    @abstractmethod
+    def all_offline(self, assignment: AssignStream) -> bool:
+        """Return whether all servers that hold a stream are offline (CLU-RD-004)."""
+
+    @abstractmethod
+    def is_online(self, server: str) -> bool:
+        """Return whether a server is this one, or has been heard from recently."""
+
+    @abstractmethod
+    def without_leader(self) -> bool:
+        """Return whether the meta group has had no leader for long enough that clients should get an error.
+
+        See CLU-MET-003 and CLU-MET-005.
+        """
+
+    @abstractmethod
+    def meta_leader(self) -> str:
+        """Return the name of the meta leader, or an empty string if this server knows of none."""
+
+    @abstractmethod
+    def honours_deciders(self) -> bool:
+        """Return whether no known server would act on a request that names another server as its decider."""
+
+    @abstractmethod
+    def note_consumer(self, account: str, stream: str, consumer: str) -> None:
+        """Note that a consumer was created or deleted, or with an empty name, that its stream has changed."""
+
+    def has_running_majority(self, assignment: AssignStream) -> bool:
+        """Return whether enough of a stream's servers are online to elect a leader."""
+        holders = assignment.replica_servers()
+        return 2 * sum(self.is_online(each) for each in holders) > len(holders)
+
+    @abstractmethod
+    def last_consumers(self, assignment: AssignStream) -> ConsumerList | None:
+        """Return the consumers that a stream's leader last reported, or None if there is no report (CLU-RD-004)."""
+
+    @abstractmethod
+    def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
+        """Query the leaders of ``streams``, and pass their responses to ``callback`` within a few seconds."""
+
+    @abstractmethod
+    def hand_over(self, group: str, wish: Placement) -> ApiError | None:
+        """Transfer leadership of a group that this server leads. Return an error on failure (CLU-CHG-006)."""
+
+    @abstractmethod
+    def hand_over_meta(self, wish: Placement) -> ApiError | None:
+        """Transfer leadership of the meta group to another server (CLU-MET-006)."""
+
+    @abstractmethod
+    def quorum_override(self, quorum: int) -> int | ApiError:
+        """Temporarily lower the meta group's quorum to ``quorum``, and return the previous quorum (CLU-MET-010)."""
+
+    @abstractmethod
+    def find(self, server: str) -> str:
+        """Return the name of the cluster member with the given name or peer ID, or an empty string."""
+
+    @abstractmethod
+    def check_replicas(self, replicas: int) -> ApiError | None:
+        """Return an error if this deployment cannot support a consumer with ``replicas`` replicas."""
+
+    @abstractmethod
+    def check_servers(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+        """Return an error if there are no suitable servers, or too little room, for an update (CLU-CHG-008)."""
+
+    @abstractmethod
+    def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
+        """Return the servers that will host a stream after its configuration changes to ``wanted``, leader first.
+
+        Return an empty list if the stream stays on its current servers.
+        """
+
+    @abstractmethod
+    def abandon(self, assignment: AssignStream) -> None:
+        """Request the deletion of a stream whose restore failed.
+
+        The deletion request is best effort and may be lost (STR-RST-004).
+        """
+
+    @abstractmethod
+    def dismiss(self, server: str, done: Callable[[], None]) -> ApiError | None:
+        """Permanently remove a server from the cluster, and call ``done`` once the removal commits (CLU-MET-007).
+
+        Return an error if the server is the last member or if another membership change is in progress.
+        """
+
+
+@final
+class SingleServer(ClusterView):
+    """The ``ClusterView`` implementation for a standalone server.
+
+    A standalone server holds every stream and manages the metadata itself. The JetStream API looks for another leader
+    only if this server is not the leader of a stream or of the metadata. A standalone server leads every stream and the
+    metadata unless the corresponding log is damaged. ``SingleServer`` therefore answers every leadership query by
+    reporting that there is no leader.
+    """
+
+    def __init__(self) -> None:
+        self.is_standalone = True
+
+    def groups(self) -> list[GroupView]:
+        return []
+
+    def describe(self, assignment: AssignStream) -> None:
+        return None
+
+    def members(self, group: str) -> list[PeerInfo]:
+        return []
+
+    def understands(self, server: str, capability: Capability) -> bool:
+        return True
+
+    def all_understand(self, capability: Capability, group: str = "") -> bool:
+        return True
+
+    def leader_of(self, assignment: AssignStream) -> str:
+        return ""
+
+    def leaderless(self, assignment: AssignStream) -> bool:
+        return True
+
+    def damaged(self, assignment: AssignStream) -> bool:
+        return True
+
+    def all_offline(self, assignment: AssignStream) -> bool:
+        return True
+
+    def is_online(self, server: str) -> bool:
+        return False
+
+    def without_leader(self) -> bool:
+        return True
+
+    def meta_leader(self) -> str:
+        return ""
+
+    def honours_deciders(self) -> bool:
+        return False
+
+    def note_consumer(self, account: str, stream: str, consumer: str) -> None:
+        pass
+
+    def last_consumers(self, assignment: AssignStream) -> None:
+        return None
+
+    def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
+        callback({})
+
+    def hand_over(self, group: str, wish: Placement) -> ApiError:
+        return table.CLUSTER_REQUIRED
+
+    def hand_over_meta(self, wish: Placement) -> ApiError:
+        return table.CLUSTER_REQUIRED
+
+    def quorum_override(self, quorum: int) -> ApiError:
+        return table.CLUSTER_REQUIRED
+
+    def find(self, server: str) -> str:
+        return ""
+
+    def check_replicas(self, replicas: int) -> ApiError | None:
+        return table.STREAM_REPLICAS_NOT_SUPPORTED if replicas > 1 else None
+
+    def check_servers(self, assignment: AssignStream, wanted: StreamConfig) -> None:
+        return None
+
+    def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
+        return []
+
+    def abandon(self, assignment: AssignStream) -> None:
+        raise AssertionError("a standalone server assigns a stream only after restoring it")
+
+    def dismiss(self, server: str, done: Callable[[], None]) -> ApiError:
+        return table.CLUSTER_REQUIRED

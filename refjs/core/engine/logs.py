@@ -1,0 +1,415 @@
+"""The interface through which a broker opens its JetStream logs, and the implementation for a standalone server.
+
+``refjs.core.cluster`` provides an implementation whose logs are replicated with Raft. The storage modules are imported
+only when a log is opened, so a server without JetStream never loads them.
+"""
+
+# ruff: noqa: PLC0415 - the storage modules are imported lazily
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Container, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.cipher import Keyring, WrongKey
+from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
+from refjs.core.storage.headroom import HeadroomDisk, as_headroom_disk
+from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.log_line import Level, LogLine
+from refjs.core.types.message import LostMessage
+from refjs.core.types.profile import Profile
+
+if TYPE_CHECKING:
+    from refjs.core.replica.entries import GroupEntry
+    from refjs.core.replica.metadata_entries import AssignStream, MetaEntry
+    from refjs.core.replica.replica import Replica
+    from refjs.core.replica.stream_log import StreamLog
+    from refjs.core.storage.log import Log
+
+
+class Logs(ABC):
+    """Opens the metadata log and the stream logs, and returns each log together with its recovered contents."""
+
+    disk: HeadroomDisk
+    """The disk that holds the logs."""
+    gathers: bool = False
+    """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
+
+    @abstractmethod
+    def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+        """Open the metadata log, and return the log and its recovered entries."""
+
+    @abstractmethod
+    def open_group(
+        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+    ) -> tuple[Log[GroupEntry], Replica]:
+        """Open a stream's log, and return the log and the replica recovered from it."""
+
+    def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
+        """Build a replica from a snapshot that the log returned from ``pop_pending_snapshot``."""
+        from refjs.core.replica.replica import Replica
+
+        return Replica.restore(snapshot, profile)
+
+    def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
+        """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
+        return False
+
+    def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
+        """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
+        return False
+
+    def defer_opening(self, assignment: AssignStream) -> None:  # noqa: B027 - only Raft groups have founders
+        """Record that this server will open a stream only after JetStream is enabled for the stream's account."""
+
+    def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
+        """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""
+
+    def clear_unassigned(self, known: set[str]) -> None:  # noqa: B027 - only standalone servers need the mark
+        """Delete the logs of streams whose restore was interrupted by a shutdown.
+
+        A log is deleted if ``mark_unassigned`` marked it and its group is not in ``known``.
+        """
+
+    def is_borrowed(self, assignment: AssignStream) -> bool:
+        """Return whether the stream belongs to another metadata log, so that snapshots must leave it out."""
+        return False
+
+    def why_not_changed(self, entry: MetaEntry) -> ApiError | None:
+        """Return an error if ``entry`` would update or delete a stream that belongs to another metadata log."""
+        return None
+
+    def has_kept(self, assignment: AssignStream) -> bool:
+        """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
+        return False
+
+    def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a standalone server misses no deletion
+        """Delete the logs of streams that were deleted while this server was down.
+
+        ``known`` contains the names of the Raft groups in the latest metadata snapshot.
+        """
+
+    @abstractmethod
+    def drop_group(self, assignment: AssignStream) -> None:
+        """Delete the log of a deleted stream."""
+
+    @abstractmethod
+    def choose(
+        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
+    ) -> list[str] | ApiError:
+        """Choose the servers for a stream, or return an error if too few servers are suitable.
+
+        Servers in ``keep`` are preferred, and servers in ``without`` are excluded. ``beside`` lists the servers that
+        will hold the stream in addition to the chosen servers.
+        """
+
+    @abstractmethod
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
+        """Record that a stream was assigned to its servers (``delta`` is +1) or removed from them (-1)."""
+
+    @abstractmethod
+    def follow(self, assignment: AssignStream) -> None:
+        """Start changing the membership of a local stream's Raft group to match the stream's new ``assignment``."""
+
+    @abstractmethod
+    def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+        """Return whether this server holds a replica of the stream.
+
+        This method also returns True if the stream's log shows that ``assignment`` is out of date. A stream assignment
+        is out of date if the stream's log was created in, or has ``adopted``, a later revision of the assignment. A
+        server that has no log for the stream cannot detect an outdated assignment.
+        """
+
+    @abstractmethod
+    def take_lines(self) -> list[LogLine]:
+        """Return and clear the queued lines for the server log."""
+
+    def flush(self) -> None:  # noqa: B027 - most logs write immediately
+        """Write the buffered log entries to disk, which must happen before clients receive responses.
+
+        Raise ``DiskError`` if the write fails.
+        """
+
+    def take_fsync_request(self) -> bool:
+        """Return whether the logs need an fsync before the next periodic fsync, and reset that flag."""
+        return False
+
+    def synced(self) -> None:  # noqa: B027 - by default, no work waits for an fsync
+        """Handle the completion of the most recently requested fsync."""
+
+    def prepare_restart(self) -> None:  # noqa: B027 - Raft logs are compacted often enough
+        """Make the next start faster, because the server is shutting down. Raise ``DiskError`` if a write fails."""
+
+    def end(self) -> None:  # noqa: B027 - Raft groups halt themselves
+        """Stop accepting entries because the disk has failed."""
+
+
+def stream_open_error_text(error: Exception) -> str:
+    """Return the error text that clients see for a stream that cannot be opened.
+
+    The full details of the error appear only in the server log.
+    """
+    if isinstance(error, NotAllowed):
+        return "its files may not be read and written"
+    if isinstance(error, Unreadable):
+        return "its files cannot be read"
+    return "it needs another key or a later version" if isinstance(error, WrongKey) else "its log is damaged"
+
+
+class LocalLogs(Logs):
+    """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
+
+    If ``sync_always`` is set, ``flush`` fsyncs all data that is about to be acknowledged. A single fsync covers the
+    pending writes of all streams (CFG-JS-002).
+    """
+
+    gathers = True
+
+    def __init__(
+        self, disk: Disk, server_name: str, keys: Keyring, *, sync_always: bool = False, accounts: Sequence[str] = ()
+    ) -> None:
+        """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
+        self._accounts = accounts
+        self.disk = as_headroom_disk(disk)
+        self._alarms = 0
+        """The value of ``disk.alarms`` when all streams were last asked to free space."""
+        self._deleted: set[str] = set()
+        """The groups that the metadata log creates and later deletes, if the disk was low on space at startup."""
+        self._keys = keys
+        self._server_name = server_name
+        self._sync_always = sync_always
+        self._lines: list[LogLine] = []
+        self._streams: dict[str, StreamLog] = {}
+        self._touched: list[StreamLog] = []
+        self._has_dropped = False
+        """Whether a stream was deleted and the deletion is not yet durable."""
+        self._rolled: list[StreamLog] = []
+        self._cleaning: list[tuple[StreamLog, list[int]]] = []
+        """The logs that are waiting for an fsync, each with the files that can be deleted after the fsync."""
+        self._unassigned: dict[str, str] = {}
+        self._known: dict[str, AssignStream] = {}
+        """The latest assignment of each stream that existed at startup, by group name."""
+        self._encrypted: Container[str] | None = None
+        self._emptied: dict[str, str] = {}
+        """The streams whose files are missing, as a map from log group name to stream name.
+
+        A stream stays in this map until the loss of its files has been reported in the server log.
+        """
+
+    def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+        opened = self.open_standalone_meta()
+        if self.disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
+            text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
+            self._lines.append(LogLine(Level.WARN, text))
+        return opened
+
+    def open_standalone_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+        """Open the standalone metadata log, and return the log and its recovered entries."""
+        from refjs.core.replica.metadata_entries import MetadataCodec, read_assignments
+        from refjs.core.storage.log import DurableLog
+        from refjs.core.storage.store_format import open_standalone_meta_log
+
+        self._repair_metadata_log()
+        file, cipher = open_standalone_meta_log(self.disk, self._keys)  # A repaired log may still need the current key.
+        log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher)
+        if log.torn_bytes:
+            text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
+            self._lines.append(LogLine(Level.WARN, text))
+        if log.repaired:
+            self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
+        known: list[tuple[int, MetaEntry]] = [(0, each) for each in read_assignments(log.snapshot)]
+        self._known = _latest_assignments_by_group(known + held)
+        self._deleted = _groups_of_deleted_streams(known + held) if self.disk.is_low else set()
+        return log, known + held
+
+    def _repair_metadata_log(self) -> None:
+        """Repair the metadata log if it is damaged or missing (CFG-JS-011, CFG-JS-012)."""
+        from refjs.core.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
+        from refjs.core.storage.store_format import has_standalone_meta_log, open_standalone_meta_log
+
+        disk, keys = self.disk, self._keys
+        if not has_standalone_meta_log(disk):
+            if not disk.list("streams/"):
+                return
+            from refjs.core.replica.metadata_repair import check_encryption_keys
+
+            check_encryption_keys(disk, keys)
+        log = SalvagedLog(disk, *open_standalone_meta_log(disk, keys))
+        if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
+            from refjs.core.replica.metadata_repair import MetadataRepair
+
+            self._lines += MetadataRepair(disk, keys, log, self._accounts, self._server_name).repair_log_if_damaged()
+
+    def open_group(
+        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+    ) -> tuple[Log[GroupEntry], Replica]:
+        from refjs.core.replica.replica import Replica
+        from refjs.core.replica.stream_files import StreamFiles
+        from refjs.core.storage.log import ClosedLog, LocalLog
+
+        # Replaying the creation of a deleted stream would write new files.
+        if config.storage is StorageKind.MEMORY or assignment.group in self._deleted:
+            return LocalLog(), Replica(config, assignment.timestamp, profile)
+        try:
+            files = StreamFiles(self.disk, self._keys, assignment, self._known.get(assignment.group))
+            log = files.open(config, profile, self._encrypted_groups)
+        except (NotAllowed, Unreadable, WrongKey, LostBodyError, CorruptData) as error:
+            self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
+            hidden = isinstance(error, (NotAllowed, Unreadable))
+            return ClosedLog(stream_open_error_text(error), hidden=hidden), Replica(
+                config, assignment.timestamp, profile
+            )
+        self._lines += log.lines
+        log.touched = self._touched
+        log.schedule_maintenance()
+        self._streams[assignment.group] = log
+        if log.is_new and assignment.group in self._known and assignment.group not in self._unassigned:
+            self._emptied[assignment.group] = assignment.log_label
+        return log, log.replica
+
+    def _encrypted_groups(self) -> Container[str]:
+        """Return the groups that had encrypted files at startup. The disk is scanned only once."""
+        from refjs.core.replica.stream_files import encrypted_groups
+
+        if self._encrypted is None:
+            self._encrypted = encrypted_groups(self.disk)
+        return self._encrypted
+
+    def mark_unassigned(self, assignment: AssignStream) -> None:
+        self._unassigned[assignment.group] = _unassigned_marker_file_name(assignment.group)
+        self.disk.replace(self._unassigned[assignment.group], assignment.group.encode())
+
+    def clear_unassigned(self, known: set[str]) -> None:
+        from refjs.core.replica.metadata_salvage import UNASSIGNED
+
+        for note in self.disk.list(UNASSIGNED):
+            with suppress(Unreadable):
+                group = self.disk.read(note).decode(errors="replace")
+                # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
+                if group not in known and _unassigned_marker_file_name(group) == note:
+                    for name in self.disk.list(f"streams/{group}"):
+                        self.disk.remove(name)
+            self.disk.remove(note)
+
+    def _clear_unassigned_mark(self, group: str) -> None:
+        """Delete the marker that ``mark_unassigned`` wrote for ``group``, if there is one."""
+        note = self._unassigned.pop(group, "")
+        if note:
+            self.disk.remove(note)
+
+    def drop_group(self, assignment: AssignStream) -> None:
+        from refjs.core.replica.stream_files import StreamFiles
+
+        self._clear_unassigned_mark(assignment.group)
+        self._emptied.pop(assignment.group, None)  # a deleted stream is expected to have no files
+        log = self._streams.pop(assignment.group, None)
+        if log is not None:
+            log.end()
+        StreamFiles(self.disk, self._keys, assignment).remove()
+        self._has_dropped = self._sync_always
+
+    def flush(self) -> None:
+        if self._alarms != self.disk.alarms:  # Idle streams must free their unused space too.
+            self._alarms = self.disk.alarms
+            for log in self._streams.values():
+                log.schedule_maintenance()
+        if not self._touched and not self._has_dropped:
+            return
+        touched = self._touched.copy()
+        self._touched.clear()
+        promised, self._has_dropped = self._has_dropped, False
+        for log in touched:
+            promised = log.has_promised or promised
+            if log.flush():
+                self._rolled.append(log)
+        if promised and self._sync_always:
+            self.disk.sync_now()
+
+    def take_fsync_request(self) -> bool:
+        if not self._rolled or self._cleaning:
+            return False
+        self._cleaning, self._rolled = [(log, log.removable_segments()) for log in self._rolled], []
+        return True
+
+    def synced(self) -> None:
+        cleaning, self._cleaning = self._cleaning, []
+        # Delete only the files that were already obsolete before the fsync began. A checkpoint that was written after
+        # the fsync began may not be durable yet.
+        for log, unneeded in cleaning:
+            log.delete_unused_segments(unneeded)
+
+    def prepare_restart(self) -> None:
+        self.flush()
+        self.disk.refresh_free_space()
+        for log in () if self.disk.is_low else self._streams.values():
+            log.checkpoint_at_shutdown()
+
+    def end(self) -> None:
+        for log in self._streams.values():
+            log.end()
+
+    def choose(
+        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
+    ) -> list[str] | ApiError:
+        return [self._server_name] if config.num_replicas <= 1 else table.STREAM_REPLICAS_NOT_SUPPORTED
+
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
+        self._clear_unassigned_mark(assignment.group)
+
+    def follow(self, assignment: AssignStream) -> None:
+        """Do nothing, because a standalone server has no membership to change."""
+
+    def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+        return True
+
+    def take_lines(self) -> list[LogLine]:
+        for name in self._emptied.values():
+            text = f"JetStream stream {name} has no files, so its messages are lost and it starts empty"
+            self._lines.append(LogLine(Level.ERROR, text))
+        if not self._lines:  # the common case
+            return []
+        self._emptied = {}
+        lines, self._lines = self._lines, []
+        return lines
+
+
+def _latest_assignments_by_group(entries: list[tuple[int, MetaEntry]]) -> dict[str, AssignStream]:
+    """Return the assignment of each stream that ``entries`` create, with its updates applied."""
+    from refjs.core.replica.metadata_entries import AssignStream, ReassignStream
+
+    latest: dict[str, AssignStream] = {}
+    for _, entry in entries:
+        if isinstance(entry, AssignStream):
+            latest.setdefault(entry.group, entry)
+        elif isinstance(entry, ReassignStream) and entry.group in latest and not entry.is_stale(latest[entry.group]):
+            latest[entry.group] = entry.resulting_assignment(latest[entry.group])
+    return latest
+
+
+def _groups_of_deleted_streams(entries: list[tuple[int, MetaEntry]]) -> set[str]:
+    """Return the groups of the streams that ``entries`` create and then delete."""
+    from refjs.core.replica.metadata_entries import AssignStream, RemoveStream
+
+    created: dict[tuple[str, str], list[AssignStream]] = {}
+    deleted: set[str] = set()
+    for _, entry in entries:
+        if isinstance(entry, AssignStream):
+            created.setdefault((entry.account, entry.name), []).append(entry)
+        elif isinstance(entry, RemoveStream):
+            deleted.update(
+                [each.group for each in created.pop((entry.account, entry.name), []) if entry.is_for_same_stream(each)]
+            )
+    return deleted
+
+
+def _unassigned_marker_file_name(group: str) -> str:
+    """Return the name of the marker file for a group whose stream is not in the metadata yet."""
+    from refjs.core.replica.metadata_salvage import UNASSIGNED
+
+    return f"{UNASSIGNED}{group.rpartition('-')[2]}"

@@ -1,0 +1,74 @@
+"""The interface through which the core reports what it does, so that ``refjs.explain`` can explain it afterwards.
+
+A server has no observer unless its driver sets ``Router.observer``. An observer must not change any object that it
+receives, so a server behaves the same with and without an observer.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from refjs.core.consumer.consumer import Consumer
+    from refjs.core.engine.connection import Connection
+    from refjs.core.replica.entries import GroupEntry
+    from refjs.core.replica.metadata_entries import AssignStream
+    from refjs.core.replica.outcomes import GroupOutcome
+    from refjs.core.replica.replica import Replica
+    from refjs.core.types.message import Message, StoredMessage
+    from refjs.core.wire.operations import Operation
+
+
+class Change(NamedTuple):
+    """A log entry that a stream's replica has just applied, and its effects."""
+
+    assignment: AssignStream
+    position: int
+    """The index of the entry in the stream's log."""
+    replica: Replica
+    entry: GroupEntry
+    outcome: GroupOutcome
+    removed: list[StoredMessage]
+    """The messages that the entry removed one by one. An entry that empties the stream does not list every message."""
+    emptied: range
+    """The sequences that the stream spanned before the entry, if the entry emptied the stream."""
+
+
+class Observer(Protocol):
+    """Receives the operations of clients, the server's responses to them, and the changes to streams."""
+
+    def on_client_operation(self, connection: Connection, operation: Operation) -> None:
+        """Report a client's operation before the server handles it."""
+
+    def delivered(self, connection: Connection, message: Message) -> None:
+        """Report that the server is sending a message to a client."""
+
+    def on_message_without_receiver(self, connection: Connection, message: Message) -> None:
+        """Report that no client, stream, service or other server received a client's message."""
+
+    def error(self, connection: Connection, text: str) -> None:
+        """Report that the server is sending ``-ERR 'text'`` to a client."""
+
+    def on_connection_closed(self, connection: Connection, reason: str) -> None:
+        """Report that a client's connection has closed."""
+
+    def on_entry_applied(self, change: Change) -> None:
+        """Report that a replica on this server has applied a log entry."""
+
+    def on_consumer_inactive(self, account: str, stream: str, consumer: Consumer) -> None:
+        """Report that the server is about to delete a consumer because of its ``inactive_threshold``."""
+
+
+def apply_entry_and_notify(
+    observer: Observer, assignment: AssignStream, position: int, replica: Replica, entry: GroupEntry
+) -> GroupOutcome:
+    """Apply ``entry`` to ``replica``, report the change to ``observer``, and return the entry's outcome."""
+    store = replica.stream.store
+    before = range(store.first_seq, store.last_seq + 1) if len(store) else range(0)
+    removed: list[StoredMessage] = []
+    replica.removals = removed
+    outcome = replica.apply(entry)
+    replica.removals = None
+    emptied = range(0) if len(replica.stream.store) else before
+    observer.on_entry_applied(Change(assignment, position, replica, entry, outcome, removed, emptied))
+    return outcome

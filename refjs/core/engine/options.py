@@ -1,0 +1,71 @@
+"""A broker's startup options, as plain values derived from the command line and the configuration file."""
+
+from __future__ import annotations
+
+from dataclasses import field
+from typing import final
+
+from refjs.core.account.config import SecurityConfig
+from refjs.core.engine.announcement import Announcement
+from refjs.core.engine.leaf_options import LeafOptions
+from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.units import MINUTE, Nanos
+
+
+@final
+@dataclass(slots=True)
+class BrokerOptions:
+    """The broker's options. Sizes are in bytes, and durations are in nanoseconds."""
+
+    server_name: str = "refjs"
+    server_id: str = ""
+    """The 56-character server ID in INFO, or an empty string to use the server name as the ID (PRO-INF-002)."""
+    xkey: str = ""
+    """The public encryption key (xkey) that the server advertises in INFO (PRO-AUT-006)."""
+    host: str = "0.0.0.0"  # noqa: S104 - nats-server advertises this address by default
+    port: int = 4222
+    announcement: Announcement | None = None
+    """The addresses to advertise in INFO instead of ``host`` and ``port``."""
+    cluster_name: str = ""
+    jetstream: bool = True
+    domain: str = ""
+    default_js_domains: tuple[tuple[str, str], ...] = ()
+    """Pairs of an account and the domain to which the account's JetStream requests are sent (CFG-TOP-008)."""
+    new_reply_subjects: bool = False
+    """Whether ack and flow control reply subjects include the domain and the account (CON-DLV-002)."""
+    profile: Profile = field(default_factory=lambda: DEFAULT)
+    max_payload: int = 1 << 20
+    max_control_line: int = 4096
+    max_connections: int = 65_536
+    max_closed_clients: int = 10_000
+    """The maximum number of closed connections to keep for monitoring (EVT-MON-010)."""
+    max_subscriptions: int = 0
+    """The maximum number of subscriptions per connection, or 0 for no limit (PRO-LIV-004)."""
+    max_sub_tokens: int = 0
+    """The maximum number of tokens in a subscription's subject, or 0 for no limit (PRO-SUB-005)."""
+    headers: bool = True
+    """Whether messages may have headers (CFG-TOP-008)."""
+    ping_interval: Nanos = 2 * MINUTE
+    websocket_ping_interval: Nanos = 0
+    """The ping interval for WebSocket clients, or 0 to use ``ping_interval`` (CFG-WS-001)."""
+    ping_max: int = 2
+    sync_interval: Nanos = 2 * MINUTE
+    sync_always: bool = False
+    """Whether the server fsyncs data before acknowledging it (CFG-JS-002)."""
+    passwords_outside: bool = False
+    """Whether the embedding application checks password hashes, through ``CheckPassword`` (docs/decisions/0014)."""
+    in_parts: bool = False
+    """The former name of the ``incremental`` option.
+
+    Setting either ``in_parts`` or ``incremental`` enables incremental mode.
+    """
+    bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
+    """The server-wide JetStream resource limits (CFG-JS-002)."""
+    security: SecurityConfig = field(default_factory=SecurityConfig)
+    websocket_security: SecurityConfig | None = None
+    """The authentication settings for WebSocket clients, or None to use ``security`` (CFG-WS-005)."""
+    leaf: LeafOptions = field(default_factory=LeafOptions)
+    incremental: bool = False
+    """Whether long operations are split into batches, with other clients served in between (docs/decisions/0030)."""

@@ -1,0 +1,99 @@
+"""Queries that the metadata leader sends to stream leaders to build account-wide API responses."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from refjs.core.api_json import answers
+from refjs.core.consumer.config import exceeds_consumer_limits, replica_count
+from refjs.core.engine.cluster_view import ReplyCallback
+from refjs.core.engine.engine import Engine
+from refjs.core.jetstream.api.account_streams import AccountStreams
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.types.config import ConsumerLimits
+
+ITEM: Final = "item"
+"""The query for a stream's entry in a STREAM.LIST response (STR-INF-011)."""
+
+MOVED: Final = "stream_update_response"
+MOVED_BACK: Final = "stream_cancel_move_response"
+"""The queries that ask a stream leader to build the API response after a stream move is started or cancelled
+(CLU-CHG-009).
+"""
+
+USAGE: Final = "usage"
+"""The query for a stream's stored bytes and consumer count (STR-API-020)."""
+
+_BEYOND: Final = "beyond"
+"""The prefix of the query that asks a stream leader which consumers exceed the given limits (STR-CFG-028)."""
+
+
+def consumers_over_limits_query(limits: ConsumerLimits) -> str:
+    """Build the query for the names of the consumers whose configuration exceeds ``limits``."""
+    return f"{_BEYOND} {limits.max_ack_pending} {limits.inactive_threshold}"
+
+
+@final
+class AccountUsage:
+    """A stream's stored bytes and consumer count. Only a standalone server counts direct consumers (STR-API-020)."""
+
+    __slots__ = ("consumers", "size", "small_consumers")
+
+    def __init__(self, size: int, consumers: int, small_consumers: list[int]) -> None:
+        self.size = size
+        self.consumers = consumers
+        self.small_consumers = small_consumers
+        """The replica count of each consumer that has fewer replicas than the stream."""
+
+
+def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
+    """Answer the metadata leader's query ``about`` for one stream, or return empty bytes if the query is unknown."""
+    if about == ITEM:
+        return answers.stream_list_item_json(host.info(), host.engine.profile)
+    if about in (MOVED, MOVED_BACK):
+        engine = host.engine
+        return answers.encode_stream_update_response(
+            host.info(), engine.profile, domain=engine.options.domain, kind=about
+        )
+    if about.startswith(_BEYOND):
+        most, longest = map(int, about.split()[1:])
+        limits = ConsumerLimits(inactive_threshold=longest, max_ack_pending=most)
+        consumers = host.replica.consumers.items()
+        return ", ".join(
+            [name for name, consumer in consumers if exceeds_consumer_limits(consumer.config, limits)]
+        ).encode()
+    if about != USAGE:
+        return b""
+    writer = Writer()
+    writer.u64(host.replica.stream.store.bytes)
+    alone = host.engine.cluster_view.is_standalone
+    stream = host.replica.stream.config
+    configs = [each.config for each in host.replica.consumers.values() if alone or not each.config.direct]
+    writer.u64(len(configs))
+    writer.u64s([count for count in [replica_count(each, stream) for each in configs] if count < stream.num_replicas])
+    return writer.to_bytes()
+
+
+def decode_usage_reply(text: bytes) -> AccountUsage:
+    """Decode a stream leader's reply to a usage query. Version 0.3.0 omits ``small_consumers``."""
+    reader = Reader(text)
+    return AccountUsage(reader.u64(), reader.u64(), [] if reader.at_end() else reader.u64s())
+
+
+def query_stream_leaders(
+    engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback
+) -> None:
+    """Send a query to the leaders of the named streams, and call ``reported`` with the replies.
+
+    A standalone server answers the query immediately. In a cluster, the query skips any stream whose replicas are all
+    offline.
+    """
+    cluster_view = engine.cluster_view
+    if cluster_view.is_standalone:  # A standalone server also reports on streams that it cannot serve.
+        reported(
+            {name: answer_meta_query_for_stream(streams.hosts[name], about) for name in names if name in streams.hosts}
+        )
+        return
+    there = [name for name in names if not cluster_view.all_offline(streams.assignments[name])]
+    cluster_view.ask(streams.account.name, about, there, reported)

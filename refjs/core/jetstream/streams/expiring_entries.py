@@ -1,0 +1,31 @@
+"""Builds the log entries that can store delete markers, in the newest form that every server can apply."""
+
+from __future__ import annotations
+
+from refjs.core.engine.engine import Engine
+from refjs.core.replica.entries import Adopt
+from refjs.core.replica.metadata_entries import AssignStream
+from refjs.core.stream.entries import Expire, MarkerRules
+from refjs.core.types.capability import Capability
+from refjs.core.types.config import StreamConfig
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.units import Nanos
+
+
+def make_expire_entry(engine: Engine, config: StreamConfig, timestamp: Nanos) -> Expire:
+    """Return the entry that removes the messages that have expired at ``timestamp``."""
+    return Expire(timestamp, marker_rules=_choose_delete_marker_rules(engine, config))
+
+
+def make_adopt_entry(engine: Engine, assignment: AssignStream, timestamp: Nanos) -> Adopt:
+    """Return the entry that applies the configuration in ``assignment``, which also removes expired messages."""
+    marker_rules = _choose_delete_marker_rules(engine, decode_stream_config(assignment.config))
+    return Adopt(assignment.config, assignment.revision, timestamp, marker_rules=marker_rules)
+
+
+def _choose_delete_marker_rules(engine: Engine, config: StreamConfig) -> MarkerRules:
+    # Check every server, because an older server may receive a replica of this stream during an upgrade.
+    view = engine.cluster_view
+    if config.subject_delete_marker_ttl <= 0 or not view.all_understand(Capability.STORE_FORMAT_9):
+        return MarkerRules.ORIGINAL
+    return MarkerRules.FORMAT_10 if view.all_understand(Capability.STORE_FORMAT_10) else MarkerRules.FORMAT_9

@@ -1,0 +1,795 @@
+"""A stream hosted on this server: the replica, its log, and the client-facing logic that runs on the leader."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeAlias, assert_never, final
+
+from refjs.core.account.account import Account
+from refjs.core.account.subscription import Subscription
+from refjs.core.api_json import answers
+from refjs.core.consumer.consumer import Applied, Consumer
+from refjs.core.engine.engine import Engine
+from refjs.core.engine.observer import apply_entry_and_notify
+from refjs.core.engine.request_info import FAST_BATCH, original_reply
+from refjs.core.engine.router import Router
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.jetstream.account_quota import AccountQuota
+from refjs.core.jetstream.consumers.acks import Answer
+from refjs.core.jetstream.consumers.advisories import Advisories
+from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
+from refjs.core.jetstream.streams import atomic_batches
+from refjs.core.jetstream.streams.admission import (
+    check_file_message_size,
+    check_storage_limits,
+    strip_headers_for_storage,
+    validate_no_interest_message,
+)
+from refjs.core.jetstream.streams.atomic_batches import AtomicBatches
+from refjs.core.jetstream.streams.background_work import BackgroundWork
+from refjs.core.jetstream.streams.batch_entries import make_batch_entry, propose_fast_message
+from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
+from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
+from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
+from refjs.core.jetstream.streams.fast_batches import FastBatches
+from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
+from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
+from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
+from refjs.core.jetstream.streams.pending_answers import PendingAnswers
+from refjs.core.jetstream.streams.schedule_endings import mark_if_ends_schedule
+from refjs.core.jetstream.streams.scheduler import Scheduler
+from refjs.core.jetstream.streams.sources import Sources
+from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
+from refjs.core.replica.entries import (
+    Adopt,
+    CreateConsumer,
+    DeleteConsumer,
+    ForConsumer,
+    GroupEntry,
+    PublishBatch,
+    Publishes,
+    RareEntry,
+    ReleaseForConsumer,
+    RemoveUnneeded,
+    RestorePart,
+)
+from refjs.core.replica.locations import publish_batch_boundaries
+from refjs.core.replica.metadata_entries import AssignStream
+from refjs.core.replica.outcomes import (
+    BatchStored,
+    ConsumerMade,
+    GroupOutcome,
+    PublishOutcomes,
+    is_rollup,
+    list_rollup_purges,
+)
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.log import Log
+from refjs.core.stream import copying, counter
+from refjs.core.stream.copied import Copied, PassOver
+from refjs.core.stream.entries import (
+    Configure,
+    DeleteMessage,
+    Duplicate,
+    Expire,
+    Fire,
+    MessageLost,
+    Publish,
+    Purge,
+    PurgeRange,
+    Refused,
+    Removed,
+    Skipped,
+    Stored,
+    TrimPerSubject,
+    TrimRange,
+)
+from refjs.core.stream.publish_headers import msg_id_if_only_header
+from refjs.core.stream.store import stored_size
+from refjs.core.types.capability import Capability
+from refjs.core.types.config import Retention, StorageKind, StreamConfig
+from refjs.core.types.json_text import quote
+from refjs.core.types.log_line import Level
+from refjs.core.types.message import LostMessage, Message
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.records import GroupInfo, StreamInfo
+from refjs.core.types.units import Nanos, Seq, Subject
+from refjs.core.wire import headers
+
+_PLAIN_MAX: Final = 31 << 20
+"""Messages with a body above this size need an exact check against the file storage size limit."""
+_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
+
+
+@final
+class StreamHost(SweptStream):
+    """One stream hosted on this server."""
+
+    def __init__(
+        self, engine: Engine, account: Account, assignment: AssignStream, config: StreamConfig, quota: AccountQuota
+    ) -> None:
+        self.engine = engine
+        self.account = account
+        self.assignment = assignment
+        self.name = config.name
+        self.quota = quota
+        self.advisories = Advisories(engine, account, config.name)
+        self.consumers: dict[str, ConsumerHost] = {}
+        self.leading = False
+        self.restoring: GroupRestore | None = None
+        """The restore that this replica is running as leader, or None if no restore is in progress."""
+        self._scheduler = Scheduler(
+            engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message
+        )
+        self._expiry = ExpiryTimer(self)
+        self._background = BackgroundWork(self)
+        self._subscriptions: list[Subscription] = []
+        self._listening_to = config
+        self._mapping = make_subject_mapping(engine, account, config)
+        self._acks = PubAcks(engine, account, config.name)
+        self._buffer = PublishBuffer(engine.router, self._propose_messages, self._choose_log_entry_boundaries)
+        self._answers: dict[int, Answer] = {}
+        self.pending_changes = PendingChanges()
+        self._batches = AtomicBatches(
+            engine, config.name, self.advisories, self._propose_atomic_batch, self._acks.send_raw
+        )
+        self.fast_batches = FastBatches(
+            engine, config.name, self._propose_fast_batch_message, self._acks.send_raw, self._acks.acknowledge_batch
+        )
+        self._sources = Sources(engine, account, self)
+        self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
+        self._pending_answers.queue_create_response(assignment.reply)
+        self.log: Log[GroupEntry]
+        self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
+        engine.free_discarded_messages(self.replica.stream.store.discarded)  # The replay may have purged the stream.
+        self._forgotten = [
+            each.name for each in self.replica.consumers.values() if each.config.mem_storage or each.config.direct
+        ]
+        """The consumers that do not survive a server restart and must now be deleted (CON-CFG-024, CON-CFG-029)."""
+
+    # -- leadership ---------------------------------------------------------------------------------------------
+
+    def process_log_changes(self) -> None:
+        """Apply newly committed entries, and start or stop serving clients if leadership has changed.
+
+        A deposed leader must stop serving before it applies new entries. A deposed leader could otherwise mistake an
+        entry from the new leader for one of its own proposals.
+        """
+        snapshot = self.log.take_snapshot_to_restore()
+        if snapshot is not None:
+            self.stop_serving()
+            self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
+            # The server that created the snapshot has already replied to the pending create and update requests.
+            if self.replica.revision >= self.assignment.revision:
+                self._pending_answers.send_or_discard_queued(leading=False)
+        if self._background.is_count_stuck:
+            self._background.is_count_stuck = False
+            self.replica.finish_pending_counts()
+        self.drain()
+        if self.log.leads() and not self.leading:
+            self.replica.late_counts.are_allowed = False
+            self.replica.finish_pending_counts()
+            self.leading = True
+            self.restoring = begin_restore(self.engine, self.account, self.quota, self)
+            self.quota.mark_usage_stale(self.name)
+            if self.restoring is None:
+                self._start_serving()
+
+    def apply_restore_part(self, part: GroupEntry) -> None:
+        """Append and apply one entry of a restore, before the stream starts serving clients (STR-RST-003)."""
+        self.log.propose(part)
+        self.drain()
+
+    def discard(self) -> None:
+        """Delete all local data of a stream that was removed or could not be restored."""
+        self._background.cancel()
+        self.engine.logs.drop_group(self.assignment)
+        self.replica.stream.free_memory()
+        self.engine.free_discarded_messages(self.replica.stream.store.discarded)
+
+    def _start_serving(self) -> None:
+        forgotten, self._forgotten = self._forgotten, []
+        is_interest = self.replica.stream.config.retention is Retention.INTEREST
+        keeps = is_interest and self._all_understand(Capability.STORE_FORMAT_7)
+        for name in forgotten:
+            self.propose(DeleteConsumer(name, keeps_messages=keeps))
+        self._subscribe_to_subjects()
+        for consumer in self.replica.consumers.values():
+            self._start_serving_consumer(consumer)
+        self._scheduler.start_serving(self.replica.stream)
+        self._expiry.start()
+        self._propose_config_if_stale()
+        self._sources.follow(self.replica.stream.config)
+        self.leader_advisory_publisher().publish_leader_elected()
+
+    def _propose_config_if_stale(self) -> None:
+        """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
+        if self.replica.revision < self.assignment.revision:
+            trim_before_update(self, decode_stream_config(self.assignment.config), self._propose_config)
+        else:
+            self._pending_answers.send_or_discard_queued(leading=self.leading)
+
+    def _propose_config(self) -> None:
+        self.propose(make_adopt_entry(self.engine, self.assignment, self.timestamp()))
+
+    def stop_serving(self) -> None:
+        """Stop serving clients, because this replica is no longer the leader or the stream was removed."""
+        self.leading = False
+        self.quota.mark_usage_stale(self.name)
+        self.replica.stream.store.finish_deleted_seq_scans()
+        if self.restoring is not None:
+            self.restoring.stop()
+            self.restoring = None
+        for subscription in self._subscriptions:
+            self.account.unsubscribe(subscription)
+        self._subscriptions = []
+        for host in self.consumers.values():
+            host.stop_serving("Leadership Change")
+        self.consumers = {}
+        self._buffer.forget()
+        self._answers.clear()
+        self.pending_changes.clear_and_run_queued_requests()
+        self._batches.close()
+        self.fast_batches.close()
+        self._sources.stop()
+        self._scheduler.stop_serving()
+        self.engine.timers.set(self._background.counting, None)  # ``drain`` restarts the count of ``num_pending``.
+        self._expiry.stop()
+
+    def delete(self) -> None:
+        """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
+        for host in self.consumers.values():
+            host.stop_serving("Consumer Deleted")
+            self.advisories.consumer_action(host.name, "delete")
+        if self.leading:
+            self.advisories.stream_action("delete")
+        self.consumers = {}
+        self._sources.stop(for_good=True)
+        self.remove_local_replica()
+
+    def remove_local_replica(self) -> None:
+        """Stop serving the stream and remove the local replica, for example after the stream has moved."""
+        self.stop_serving()
+        self.discard()
+
+    def _subscribe_to_subjects(self) -> None:
+        """Subscribe to the stream's configured subjects and direct get subjects."""
+        config = self._listening_to = self.replica.stream.config
+        self._mapping = make_subject_mapping(self.engine, self.account, config)
+        for subscription in self._subscriptions:
+            self.account.unsubscribe(subscription)
+        self._subscriptions = [Subscription(s.encode(), sink=self.receive, stores=True) for s in config.subjects]
+        direct = DirectGet(self.engine, self.account, self.replica.stream, self.remove_unreadable_message).receive
+        if config.allow_direct:
+            self._subscriptions += direct_get_subscriptions(self.name, direct)
+        self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct)
+        self.account.add_subscriptions(self._subscriptions)
+
+    def _start_serving_consumer(self, consumer: Consumer) -> None:
+        host = self.consumers.get(consumer.name)
+        if host is None:
+            host = ConsumerHost(self.engine, self.account, self, consumer)
+            self.consumers[consumer.name] = host
+        host.start_serving()
+
+    def apply_assignment(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
+        """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
+        self.assignment = assignment
+        if kind:
+            self._pending_answers.queue_update_response(reply, kind)
+        else:
+            self._pending_answers.queue_already_exists_response(reply)
+        if self.leading and self.restoring is None:
+            self._propose_config_if_stale()
+        elif self.replica.revision >= assignment.revision:
+            self._pending_answers.send_or_discard_queued(
+                leading=self.leading or self.engine.cluster_view.leaderless(assignment)
+            )
+
+    # -- proposing ----------------------------------------------------------------------------------------------
+
+    def timestamp(self) -> Nanos:
+        """Return the current time, or a time just after the last entry if a previous leader's clock was ahead.
+
+        Message timestamps must stay distinct and ordered despite clock skew, so that a lookup by start time finds the
+        correct message (STR-SEQ-006).
+        """
+        now, latest = self.engine.now, self.replica.stream.timestamp
+        return now if now >= latest else latest + 1
+
+    def receive(self, message: Message) -> bool:
+        """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
+        router, reply = self.engine.router, message.reply
+        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
+        is_plain = not (
+            message.header_size
+            or is_due
+            or len(message.body) > _PLAIN_MAX
+            or router.trace is not None
+            or reply.endswith(FAST_BATCH)
+        )
+        if not is_plain:
+            if router.deferred is not None:
+                router.propose_deferred()
+            self._receive_publish_individually(message, is_due=is_due)
+        else:
+            subject = self.transformed_subject(message.subject)
+            self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
+        return True
+
+    def _choose_log_entry_boundaries(self, messages: list[Publish]) -> list[int]:
+        size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
+        if not self.log.can_accept_all_publishes(len(messages), size):
+            return list(range(1, len(messages) + 1))
+        return publish_batch_boundaries(messages) if self.log.must_keep_entries_small() else [len(messages)]
+
+    def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
+        """Propose published messages to the log, and return False if this replica is not the leader."""
+        index = self.log.propose(entry)
+        if index == 0:
+            return False
+        if not self.replica.stream.config.no_ack:
+            self._acks.expect(index, publishers)
+        if self.engine.router.trace is not None and isinstance(entry, Publish):
+            self._answers[index] = self.engine.router.trace.defer_until_stored(self.name, entry.subject)
+        self.drain()
+        return True
+
+    def _receive_publish_individually(self, published: Message, *, is_due: bool) -> None:
+        """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
+        block = published.headers()
+        needs_care = len(block) > 0 and (msg_id_if_only_header(block) is None or self.engine.router.trace is not None)
+        control = original_reply(published) if needs_care else published.reply
+        if needs_care:
+            kept = strip_headers_for_storage(
+                self._scheduler.clear_unknown_time_zone(block), is_traced=self.engine.router.trace is not None
+            )
+            published = published if kept == block else published.with_headers(kept)
+        subject, reply = self.transformed_subject(published.subject), published.reply
+        trace = self.engine.router.trace
+        if trace is not None and trace.only:
+            trace.stored(self.name, subject, interest=self.replica.would_retain_subject(subject))
+            return
+        message = Publish(subject, published.header_size, published.body, self.timestamp())
+        config = self.replica.stream.config
+        if config.allow_msg_schedules:
+            mark_if_ends_schedule(self.engine, message)
+        refused = check_file_message_size(self.replica.stream.config.storage, message)
+        is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
+        if refused is None and is_due and not config.sealed:
+            refused = self._check_storage_limits([message], is_atomic=is_atomic)
+        is_fast = control.endswith(FAST_BATCH) and self.engine.profile.fast_batches
+        if is_fast and (refused is None or self._can_fast_batch_report_error(refused)):
+            self.fast_batches.receive(config, message, reply, control, refused)
+        elif refused is not None:
+            self._refuse_publish(reply, refused)
+        elif is_atomic and self.engine.profile.atomic_batches:
+            self._batches.receive(config, message, b"" if config.no_ack else reply)
+        elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
+            self._refuse_publish(reply, refused)
+        else:
+            self._propose_messages(message, [reply])
+
+    def _can_fast_batch_report_error(self, error: ApiError) -> bool:
+        """Return whether a fast batch reports ``error`` itself (STR-FST-011).
+
+        A batch reports its outcomes in order, so no earlier outcome may be outstanding.
+        """
+        is_of_account = error.has_same_error_code(table.ACCOUNT_RESOURCES_EXCEEDED)
+        return is_of_account and self.engine.profile.fast_batch_reports_quota and not self._answers
+
+    def _refuse_publish(self, reply: Subject, error: ApiError) -> None:
+        if reply and not self.replica.stream.config.no_ack:
+            self._acks.send_error(reply, error)
+
+    def _check_storage_limits(self, messages: list[Publish], *, is_atomic: bool = False) -> ApiError | None:
+        return check_storage_limits(self.engine, self.account, self.quota, self.replica, messages, is_atomic=is_atomic)
+
+    def transformed_subject(self, subject: Subject) -> Subject:
+        return subject if self._mapping is None else self._mapping.stored_as(subject)
+
+    def check_can_store(self, message: Publish) -> ApiError | None:
+        due, stream = (
+            self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body)),
+            self.replica.stream,
+        )
+        over = due and self._check_storage_limits([message])
+        return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
+
+    def can_remember_mirrored_ids(self) -> bool:
+        return self.replica.stream.config.duplicate_window > 0 and self._all_understand(Capability.STORE_FORMAT_8)
+
+    def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
+        """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
+        index = self.log.propose(entry)
+        if index == 0:
+            return
+        if answer is not None:
+            self._answers[index] = answer
+        self.drain()
+
+    def delete_consumer(self, name: str, answer: Answer) -> None:
+        delete_consumer(self, name, answer)
+
+    def remove_unreadable_message(self, loss: LostMessage) -> None:
+        """Log that a message cannot be read from disk, and remove the message if no other replica has a copy."""
+        if not self.engine.logs.gives_up(self.assignment, self.replica, loss):
+            self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
+            self.propose(MessageLost(loss.seq, self.timestamp()))
+
+    def try_replace_damaged_index(self, error: LostBodyError) -> bool:
+        return self.engine.logs.replaces_index(self.assignment, str(error))
+
+    def resume_after_unreadable_message(self) -> None:
+        """Continue the deliveries and schedules that waited for an unreadable message."""
+        for consumer in self.consumers.values():
+            consumer.wake()
+        if self.leading and self.restoring is None:
+            self._scheduler.stop_serving()
+            self._scheduler.start_serving(self.replica.stream)
+
+    # -- queries ------------------------------------------------------------------------------------------------
+
+    def info(self) -> StreamInfo:
+        """Return the stream's configuration and state for an API response (STR-INF-001)."""
+        state = self.replica.stream.state()
+        state.consumer_count = sum(not consumer.config.direct for consumer in self.replica.consumers.values())
+        config = self.replica.stream.config
+        if not self.leading and self.engine.cluster_view.leaderless(self.assignment):
+            # The replica gets an updated configuration only through a leader, so the metadata may have a newer one.
+            config = decode_stream_config(self.assignment.config)
+        info = StreamInfo(config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info())
+        self._sources.add_status_to_info(info)
+        return info
+
+    def cluster_info(self) -> GroupInfo | None:
+        """Return the stream's leader and replicas, or None on a standalone server (CLU-INF-001)."""
+        return self.engine.cluster_view.describe(self.assignment)
+
+    def leader_advisory_publisher(self) -> LeaderAdvisories:
+        """Return the publisher of leader advisories for this stream and its consumers."""
+        return LeaderAdvisories(self.engine, self.account, self.replica, self.assignment.group)
+
+    # -- applying -----------------------------------------------------------------------------------------------
+
+    def drain(self) -> None:  # noqa: C901, PLR0912 - a helper would cost a call per message
+        """Apply the newly committed entries and reply to the clients that are waiting for them."""
+        committed, observer = self.log.take_committed(), self.engine.router.observer
+        if self.leading and not self.log.leads():
+            self.stop_serving()
+        if not self.leading:
+            self.replica.late_counts.are_allowed = self.engine.incremental
+            if not self.log.hands_over():
+                self._acks.forget()
+        while committed:
+            for index, entry in committed:
+                if self.quota.limits_bytes:
+                    self.quota.mark_usage_stale(self.name)
+                before = self.replica.stream.store.last_seq
+                outcome = (
+                    self.replica.apply(entry)
+                    if observer is None
+                    else apply_entry_and_notify(observer, self.assignment, index, self.replica, entry)
+                )
+                if self.log.has_journal:
+                    self.log.record_last_seq_change(index, before, self.replica.stream.store.last_seq)
+                if self.leading:
+                    self._on_entry_applied(index, entry, outcome)
+                else:
+                    self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
+                    self._acks.send_acks_after_stepdown(
+                        index, outcome, is_counter=self.replica.stream.config.allow_msg_counter
+                    )
+                if isinstance(entry, Adopt):
+                    self._on_config_applied(entry)
+                elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
+                    self.engine.free_discarded_messages(self.replica.stream.store.discarded)
+            committed = self.log.take_committed()
+        while self.replica.erased:
+            self.log.erase(self.replica.erased.pop())
+        if self.replica.stream.store.must_spill and self._background.spilling.deadline is None:
+            self.engine.timers.set(self._background.spilling, self.engine.now + 1)
+        if self.replica.late_counts.tallies and self._background.counting.deadline is None:
+            self.engine.timers.set(self._background.counting, self.engine.now + 1)
+
+    def check_invariants(self) -> None:
+        """Assert the replica's invariants, and assert that a follower has no leftover leader state.
+
+        State left over from an earlier term as leader would block the replica the next time it becomes the leader.
+        """
+        self.replica.check_invariants()
+        assert self.leading or not (
+            self._expiry.is_proposed or self._answers or self.pending_changes.has_pending_change() or self.consumers
+        )
+
+    def is_counting_pending(self) -> bool:
+        """Return whether a follower is still counting a consumer's ``num_pending`` in the background.
+
+        Writing a checkpoint during a background count would force the count to finish in one long step.
+        """
+        return self._background.counting.deadline is not None
+
+    def _on_config_applied(self, entry: Adopt) -> None:
+        """Start serving a stream whose restore has just completed, or send the pending responses to a stream update."""
+        if self.restoring is not None:
+            self.restoring.stop()
+            self.restoring = None
+            self.quota.mark_usage_stale(self.name)
+            self._start_serving()
+        elif entry.revision >= self.assignment.revision:
+            self._pending_answers.send_or_discard_queued(leading=self.leading)
+
+    def _on_entry_applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
+        if isinstance(entry, Publish):
+            self._ack_publishes_and_notify(index, [outcome])
+        elif isinstance(entry, Publishes):
+            assert isinstance(outcome, PublishOutcomes)
+            self._ack_publishes_and_notify(index, outcome.outcomes)
+        elif isinstance(entry, ForConsumer):
+            host = self.consumers.get(entry.name)
+            if host is not None and isinstance(outcome, Applied):
+                host.applied(entry.entry, outcome)
+        elif isinstance(entry, Copied):
+            if isinstance(outcome, Stored):
+                self._on_message_stored(outcome)
+        else:
+            self._on_rare_entry_applied(entry, outcome)
+        if isinstance(outcome, (Skipped, BatchStored)):
+            for purge in list_rollup_purges(outcome):
+                self.log.propose(purge)  # The loop in ``drain`` applies it.
+        if self.replica.terminated:
+            self._publish_terminated(entry, outcome)
+        if self._answers:
+            answer = self._answers.pop(index, None)
+            if answer is not None:
+                answer(outcome)
+
+    def _on_rare_entry_applied(self, entry: RareEntry, outcome: GroupOutcome) -> None:
+        """Perform the leader's follow-up work for one of the less common types of log entry."""
+        match entry:
+            case PublishBatch():
+                if isinstance(outcome, BatchStored):
+                    for stored in outcome.messages:
+                        self._on_message_stored(stored)
+            case CreateConsumer():
+                assert isinstance(outcome, ConsumerMade)
+                self._on_consumer_created(outcome.consumer)
+            case DeleteConsumer():
+                self._on_consumer_deleted(entry.name)
+            case ReleaseForConsumer():
+                pass
+            case Expire():
+                self._expiry.is_proposed = False
+                self._notify_removal_and_markers(entry, outcome)
+            case Fire():
+                self._on_schedule_fired(entry.seq, outcome)
+            case (
+                Purge()
+                | PurgeRange()
+                | DeleteMessage()
+                | MessageLost()
+                | TrimRange()
+                | TrimPerSubject()
+                | RemoveUnneeded()
+            ):
+                self._on_removal_or_config_change(entry)
+            case Configure() | Adopt() | RestorePart() | PassOver():
+                self._notify_removal_and_markers(entry, outcome)
+            case _:
+                assert_never(entry)
+
+    def _notify_removal_and_markers(self, entry: RareEntry, outcome: GroupOutcome) -> None:
+        self._on_removal_or_config_change(entry)
+        if isinstance(outcome, Removed):
+            self._on_delete_markers_stored(outcome.markers)
+
+    def _on_consumer_created(self, consumer: Consumer) -> None:
+        if consumer.name not in self.consumers:
+            self.leader_advisory_publisher().publish_consumer_leader(consumer)
+            self.advisories.consumer_action(consumer.name, "create")
+        self._start_serving_consumer(consumer)
+
+    def _on_consumer_deleted(self, name: str) -> None:
+        gone = self.consumers.pop(name, None)
+        if gone is not None:
+            gone.stop_serving("Consumer Deleted")
+            self.advisories.consumer_action(name, "delete")
+
+    def _ack_publishes_and_notify(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
+        """Send the publish acks for a log entry, and pass each stored message to ``_on_message_stored``."""
+        publishers = self._acks.pop_reply_subjects(index)
+        is_counter = self.replica.stream.config.allow_msg_counter
+        for number, outcome in enumerate(outcomes):
+            if publishers and publishers[number]:
+                self._acks.send(publishers[number], outcome, is_counter=is_counter)
+            if isinstance(outcome, Stored):
+                self._on_message_stored(outcome)
+
+    def _on_message_stored(self, stored: Stored) -> None:
+        """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
+        message = stored.message
+        if self.consumers:
+            for consumer in self.replica.consumers_for_subject(message.subject):
+                self.engine.wake(self.consumers[consumer.name])
+        if message.header_size or (self._expiry.timer.deadline is None and self.replica.stream.config.max_age):
+            self._expiry.schedule_next_expiry()
+        if self.replica.stream.schedules.fired:
+            self._scheduler.stored(message)
+        if self._mapping is not None:
+            self._mapping.republish_message(stored)
+
+    def _on_schedule_fired(self, seq: Seq, outcome: GroupOutcome) -> None:
+        """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
+        if isinstance(outcome, Stored):
+            self._on_message_stored(outcome)
+        schedule = self.replica.stream.store.get(seq)
+        if schedule is not None:
+            self._scheduler.stored(schedule)
+
+    def _propose_fast_batch_message(self, message: Publish, answer: Answer) -> None:
+        propose_fast_message(lambda: self.replica.stream, self.propose, message, answer, is_next=not self._answers)
+
+    def _propose_atomic_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
+        """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""
+        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(
+            sum([len(each.body) for each in messages])
+        )
+        has_format_7 = self._all_understand(Capability.STORE_FORMAT_7)
+        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=has_format_7)
+        decided = (self._check_storage_limits(messages, is_atomic=True) if is_due else None) or entry
+        if isinstance(decided, PublishBatch):
+            self.propose(decided, partial(self._acks.reply_to_batch_commit, reply, batch_id) if reply else None)
+        elif reply:
+            self._acks.send_error(reply, decided)
+
+    def _all_understand(self, capability: Capability) -> bool:
+        return self.engine.cluster_view.all_understand(capability, self.assignment.group)
+
+    def _on_delete_markers_stored(self, markers: list[Stored]) -> None:
+        """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""
+        for marker in markers:
+            for consumer in self.replica.consumers_for_subject(marker.message.subject):
+                self.engine.wake(self.consumers[consumer.name])
+            if self._mapping is not None:
+                self._mapping.republish_message(marker)
+
+    def _on_removal_or_config_change(self, entry: RareEntry) -> None:
+        """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
+        # Every configuration update also checks for expired messages (STR-LIM-010).
+        if isinstance(entry, Configure | Adopt):
+            self._expiry.note_expiry_check()
+        if self.replica.stream.config != self._listening_to:
+            self._subscribe_to_subjects()
+            self._sources.follow(self._listening_to)
+            if not self._listening_to.allow_atomic:
+                self._batches.close()
+            if not self._listening_to.allow_batched:
+                self.fast_batches.close()
+        self._expiry.schedule_next_expiry()
+
+    def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
+        """Publish an advisory for each pending delivery whose message was removed, except by a purge (CON-PRG-004)."""
+        purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or is_rollup(outcome)
+        for name, ended in self.replica.terminated:
+            host = self.consumers.get(name)
+            if host is not None:
+                host.wake()
+                if ended is not None and not purged:
+                    host.on_pending_message_removed(ended)
+        self.replica.terminated.clear()
+
+
+@final
+class PublishBuffer:
+    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
+
+    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
+        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
+        self._row_ends = row_ends
+        self._router = router
+        self._propose = propose
+        self._messages: list[Publish] = []
+        self._publishers: list[Subject] = []
+        """The reply subject of each buffered message."""
+
+    def add(self, message: Publish, publisher: Subject) -> None:
+        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
+        if not self._messages:
+            self._router.defer_proposal(self._propose_buffered_messages)
+        self._messages.append(message)
+        self._publishers.append(publisher)
+
+    def forget(self) -> None:
+        """Discard the buffered messages, for example because this server is no longer the leader."""
+        self._messages, self._publishers = [], []
+
+    def _propose_buffered_messages(self) -> None:
+        messages, publishers = self._messages, self._publishers
+        self.forget()
+        if len(messages) == 1:
+            self._propose(messages[0], publishers)
+        elif messages:
+            begin = 0
+            for end in self._row_ends(messages):
+                row = messages[begin:end]
+                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
+                begin = end
+
+
+@final
+class PubAcks:
+    """Sends the publish acks for one stream."""
+
+    def __init__(self, engine: Engine, account: Account, name: str) -> None:
+        self._router = engine.router
+        self._account = account
+        self._name = name
+        self._prefix = answers.pub_ack_prefix(name, engine.options.domain)
+        self._awaited: dict[int, list[Subject]] = {}
+
+    def expect(self, index: int, replies: list[Subject]) -> None:
+        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
+        self._awaited[index] = replies
+
+    def forget(self) -> None:
+        """Discard all pending publish acks, because another server is now the leader."""
+        self._awaited.clear()
+
+    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
+        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
+        publishers = self._awaited.get(index)
+        if publishers is not None:
+            del self._awaited[index]
+        return publishers
+
+    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
+        if not self._awaited:
+            return
+        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
+            if reply:
+                self.send(reply, each, is_counter=is_counter)
+
+    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send an ack or an error to one publisher."""
+        if isinstance(outcome, Stored):
+            message = outcome.message
+            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
+            self.send_raw(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
+        elif isinstance(outcome, Refused):
+            self.send_error(reply, outcome.error)
+        elif isinstance(outcome, Duplicate):
+            self.send_raw(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
+        elif isinstance(outcome, Skipped):
+            self.send_raw(reply, b"%b%d}" % (self._prefix, outcome.seq))
+
+    def send_error(self, reply: Subject, error: ApiError) -> None:
+        """Send a publisher the error that explains why its message was not stored."""
+        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
+
+    def reply_to_batch_commit(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
+        """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
+        if isinstance(outcome, Refused):
+            self.send_error(reply, outcome.error)
+        elif isinstance(outcome, BatchStored):
+            self.acknowledge_batch(reply, batch_id, outcome.last_seq, outcome.count)
+
+    def acknowledge_batch(
+        self,
+        reply: Subject,
+        batch_id: bytes,
+        last_seq: Seq,
+        count: int,
+        is_duplicate: bool = False,  # noqa: FBT001, FBT002 - a callback with positional arguments
+    ) -> None:
+        """Send the final ack for a whole batch."""
+        marked = b',"duplicate": true' if is_duplicate else b""
+        shown = quote(batch_id.decode(errors="replace")).encode()
+        self.send_raw(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
+
+    def send_raw(self, reply: Subject, body: bytes) -> None:
+        """Send ``body`` to a publisher."""
+        self._router.post(self._account, reply, b"", 0, body)

@@ -1,0 +1,587 @@
+"""The log of a stream on a standalone server, which stores the entries, their messages and the resulting state.
+
+On a standalone server, a proposed entry is committed immediately. ``flush`` writes the new entries at the end of the
+event loop turn, before any response is sent. Each new segment file begins with a checkpoint of the stream's state, so a
+restart has few entries to replay. Segment files that are no longer needed are deleted. If many messages are removed at
+once, the log reclaims their disk space without waiting for further writes.
+
+Each log entry records the stream's last sequence, so losing part of the log does not change the sequences of later
+messages. The sequence numbers of messages in a damaged part of the log are never reused. The server logs the lost
+sequences for the operator (docs/decisions/0020).
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final, final
+
+from refjs.core.consumer.entries import Deliver
+from refjs.core.replica.damaged_replay import (
+    drop_unreadable_totals,
+    replay_entry_after_loss,
+    rewind_unused_stream,
+    skip_lost_entry,
+)
+from refjs.core.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
+from refjs.core.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
+from refjs.core.replica.erasure import erase_stray_records, mark_for_erasure
+from refjs.core.replica.metadata_entries import AssignStream
+from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
+from refjs.core.replica.replica import Replica
+from refjs.core.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.cipher import Cipher
+from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.disk import Disk
+from refjs.core.storage.headroom import as_headroom_disk
+from refjs.core.storage.log import Log
+from refjs.core.storage.records import OVERHEAD, Damage
+from refjs.core.storage.segments import Hole, Opened, Segments
+from refjs.core.stream import compaction, paging
+from refjs.core.stream.copied import Copied, PassOver
+from refjs.core.stream.entries import Expire, MessageLost, Publish
+from refjs.core.types.config import Compression, StreamConfig
+from refjs.core.types.log_line import Level, LogLine
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.profile import Profile
+from refjs.core.types.units import Nanos, Seq
+
+SEGMENT_MIN: Final = 3 << 20
+"""The minimum size in bytes that a segment file reaches before a new segment is started.
+
+Smaller segments would cause too many fsyncs. A restart replays about one segment, whose size is ``SEGMENT_MIN`` or a
+small multiple of the checkpoint size, whichever is larger.
+"""
+_PAGES: Final = 8
+"""The number of index pages that are written in one event loop turn."""
+_POSTPONED_MAX: Final = 16
+_MOVED_MIN: Final = 48
+_MOVED_MAX: Final = 256
+"""The lower and upper bounds on the number of messages that compaction moves in one event loop turn.
+
+Within the two bounds, compaction moves one old message for each new log entry.
+"""
+_CHECKPOINTS: Final = 4
+"""A segment file grows to ``_CHECKPOINTS`` times the size of its checkpoint, which keeps checkpoint costs low."""
+_WASTED: Final = 3
+"""The amount of unused disk space that a stream tolerates, measured in full segments.
+
+A few segments of unused space are normal if messages are added and removed at the same rate.
+"""
+_STATES_KEPT: Final = 2
+REPLAYED_MAX: Final = 20_000
+_SUBJECTS_PER_ENTRY: Final = 20
+"""A shutdown writes a checkpoint if a restart would otherwise replay more than ``REPLAYED_MAX`` entries.
+
+Replaying one entry takes about as long as saving ``_SUBJECTS_PER_ENTRY`` subjects, so a stream with very many subjects
+tolerates a longer replay.
+"""
+_ABOVE_ANY_LIMIT: Final = 1 << 60
+_NO_OP: Final = GroupCodec().encode(PassOver(0))
+"""An entry that has no effect in any version of refjs, so writing it needs no new store format."""
+
+
+@final
+class StreamLog(Log[GroupEntry]):
+    """The on-disk log of one stream.
+
+    ``called`` is the stream's name as it appears in server log messages. ``replica`` is the stream state that results
+    from applying the log.
+    """
+
+    def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:
+        """Create the log object. The caller must call ``open`` before using the log."""
+        self.replica: Replica
+        self.lines: list[LogLine] = []
+        self.touched: list[StreamLog] = []
+        """The shared list of stream logs that need a flush. Each log appears in the list at most once."""
+        self._called = called
+        self.is_new = True
+        """Whether the stream had no data on disk when the log was opened."""
+        self._headroom = as_headroom_disk(disk)
+        self._reclaimer: Reclaimer | None = None
+        self._segments = Segments(self._headroom.disk_for_writes, directory, cipher)
+        self.body_store = StreamBodies(self._segments)
+        self._codec = GroupCodec()
+        self._committed: list[tuple[int, GroupEntry]] = []
+        self._newest: GroupEntry | None = None
+        """The newest entry, until the next flush."""
+        self._seq_before_newest: Seq = 0
+        self._is_touched = False
+        self.has_promised = False
+        """Whether the log holds an unflushed entry for which a client will receive a confirmation.
+
+        Entries that only record deliveries to a consumer do not set this flag.
+        """
+        self._erased: list[StoredMessage] = []
+        """The messages that must be overwritten before any response is sent."""
+        self._checkpoint_size = 0
+        self._overhead = 0
+        """The size of the newest segment's header, usage counts and second copies of index pages."""
+        self._checkpoint_index = 1
+        """The index of the first entry after the newest checkpoint."""
+        self._ended = False
+        self._sparse = 0
+        """The number of the segment that is being compacted, or 0 if there is none."""
+        self._emptied_to: Seq = 0
+        self._flushed_to = 0
+        """The index of the first entry that was proposed after the last flush."""
+        self._postponed = 0
+        self._checkpoint_config: StreamConfig | None = None
+        self._checkpoint_revision = 0
+        self._to_empty: list[int] = []
+        self._states_due = 0
+        """The number of checkpoints that must still be written before compacted segments can be deleted."""
+
+    # -- opening ------------------------------------------------------------------------------------------------
+
+    def open(self, config: StreamConfig, created: Nanos, profile: Profile, latest: AssignStream | None = None) -> None:
+        """Recover or create ``replica``. Raise ``WrongKey`` if the stream was written with a different key.
+
+        ``latest`` is the stream's assignment after its last update. It is used only if the log is damaged.
+        """
+        found = self._segments.open()
+        self.is_new, self._checkpoint_index = found.is_new, found.first_index
+        self.replica = Replica(config, created, profile, self.body_store)
+        if found.is_new:
+            self._segments.roll_segment(b"")
+        elif found.checkpoint:
+            self.replica = Replica.from_index_checkpoint(found.checkpoint, profile, self.body_store)
+            self._checkpoint_size = len(found.checkpoint)
+        lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
+        self._checkpoint_revision = self.replica.revision
+        totals: list[Seq] = []
+        self._replay(found, latest, totals)
+        if totals:
+            self._queue_log_message(
+                Level.ERROR,
+                f"the counter totals in messages {format_ranges(sorted(totals))} are lost, "
+                "so the later increments were added to the previous totals",
+            )
+        if self.lines:  # The replay reported damage.
+            recount_consumer_pending(self.replica)
+        if found.torn_bytes:
+            text = f"truncated {found.torn_bytes} bytes at the end of its log, which were never synced"
+            self._queue_log_message(Level.WARN, text)
+        elif found.unwritten:
+            self._queue_log_message(
+                Level.WARN, f"{', '.join(found.unwritten)} is empty because its data was never synced"
+            )
+        if lost:
+            self._queue_log_message(Level.ERROR, lost)
+        # A segment of an earlier format is not continued, because its checksums do not cover the position.
+        is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or lost or totals
+        if is_damaged or not self._segments.salt:
+            self.checkpoint()
+        if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
+            self._erase_deleted_messages()
+        pages = self.replica.stream.store.pages
+        if pages is not None and pages.damage:  # The disk loses even new writes, so only a later start can help.
+            raise LostBodyError(pages.damage)
+
+    def _drop_missing_messages(self) -> bool:
+        """Remove and log the messages whose segment files are truncated or missing. Return whether any were lost.
+
+        Startup checks only the length of older segment files, so other damage is detected only when a client requests
+        the message.
+        """
+        store, is_any = self.replica.stream.store, False
+        for number, what in self._segments.find_truncated():
+            messages = [
+                message for seq in compaction.seqs_in_segment(store, number) if (message := store.get(seq)) is not None
+            ]
+            lost = [message.seq for message in messages if message.find_loss() is not None]
+            for seq in lost:
+                self.replica.apply(MessageLost(seq, self.replica.stream.timestamp))
+            if lost:
+                is_any = True
+                self._queue_log_message(Level.ERROR, f"{what}; {_describe_sequences(lost)} lost")
+        self.replica.terminated.clear()
+        return is_any
+
+    def import_legacy_entries(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
+        """Import the readable entries of a log in the old single-file format into this new log."""
+        self.is_new = False
+        for index, entry in entries:
+            self.replica.apply(entry)
+            paging.make_room(self.replica.stream.store)
+            self._segments.next_index = index + 1
+        self.replica.terminated.clear()
+        if damage is not None:
+            self._queue_log_message(
+                Level.ERROR, f"{damage}; all messages from {self.replica.stream.store.last_seq + 1} are lost"
+            )
+        self.checkpoint()
+
+    def copy_from(self, former: StreamLog) -> bool:
+        """Copy the state and messages of ``former`` into this new log. Return whether every message was readable."""
+        self.replica, lost = former.replica.copy_to_body_store(self.body_store)
+        self.is_new = former.is_new
+        self._segments.next_index = former._segments.next_index
+        self.lines += former.lines
+        for error in lost:
+            self._queue_log_message(Level.ERROR, error)
+        if lost:
+            recount_consumer_pending(self.replica)
+        self.checkpoint()
+        return not lost
+
+    def _replay(self, found: Opened, latest: AssignStream | None, totals: list[Seq]) -> None:
+        """Apply the entries after the checkpoint, and add the sequences of unreadable counter totals to ``totals``."""
+        updates: list[Adopt] | None = None
+        expected = found.first_index
+        holes = {hole.first: hole for hole in found.holes if hole.last == 0 or hole.first <= hole.last}
+        is_after_loss = len(self.replica.stream.store.lost) > 0
+        for position, (index, data, location) in enumerate(found.entries):
+            last: Seq = MARK.unpack_from(data)[0]
+            if index != expected:
+                rewind_unused_stream(self.replica, last)
+                self._skip_to(last, holes.get(expected))
+                updates = self._decode_config_updates(found) if updates is None else updates
+                skip_lost_entry(self.replica, updates, latest)
+                is_after_loss = True
+            # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
+            # originally accepted. A stream has no revision if its first entry was lost.
+            elif (self.replica.revision or is_after_loss) and last > self.replica.stream.store.last_seq:
+                self._skip_to(last, None, "a log entry depends on a lost message")
+                is_after_loss = True
+            expected = index + 1
+            try:
+                entry = self._codec.decode(data[MARK_SIZE:])
+            except CorruptData as error:
+                self._queue_log_message(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
+                continue
+            self._set_locations(entry, location)
+            if self.replica.stream.config.allow_msg_counter and _last_seq_after_entry(found, position) != last:
+                totals += drop_unreadable_totals(self.replica, entry)
+            if is_after_loss or totals:
+                replay_entry_after_loss(self.replica, entry, _last_seq_after_entry(found, position))
+            else:
+                self.replica.apply(entry)
+            paging.make_room(self.replica.stream.store)
+        self.replica.terminated.clear()
+        self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
+        self.replica.erased.clear()
+        self.replica.is_emptied = False
+        # If the newest checkpoint is damaged, the segment before it can end in a hole too. Each hole hides sequences.
+        for tail in [hole for hole in found.holes if hole.first == expected and hole.last == 0]:
+            self._skip_damaged_tail(tail, latest)
+        for hole in found.holes:
+            if 0 < hole.last < hole.first:
+                self._queue_log_message(
+                    Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected"
+                )
+
+    def _skip_damaged_tail(self, tail: Hole, latest: AssignStream | None) -> None:
+        """Skip every sequence that the damaged end of the log could have used."""
+        skip_lost_entry(self.replica, [], None)  # No later entry can enforce an outdated limit.
+        stream = self.replica.stream
+        config = stream.config if latest is None else decode_stream_config(latest.config)
+        if config.mirror is None:
+            self._skip_to(stream.store.last_seq + max(1, (tail.end - tail.at) // (OVERHEAD + MARK_SIZE)), tail)
+        else:  # A mirror would never copy the origin's messages that have the skipped sequences.
+            what = f"any messages after {stream.store.last_seq} are lost, and the mirror requests them again"
+            self._queue_log_message(Level.ERROR, f"{_describe_damage(tail)}; {what}")
+
+    def _decode_config_updates(self, found: Opened) -> list[Adopt]:
+        updates: list[Adopt] = []
+        for record in found.entries:
+            with suppress(CorruptData):  # The replay reports the entry.
+                entry = self._codec.decode(record[1][MARK_SIZE:])
+                if isinstance(entry, Adopt):
+                    updates.append(entry)
+        return updates
+
+    def _skip_to(self, last: Seq, hole: Hole | None, why: str = "log entries are missing") -> None:
+        """Skip a damaged part of the log, and report the sequences of the messages in that part as lost."""
+        first = self.replica.stream.store.last_seq + 1
+        self.replica.stream.lose(last)
+        where = why if hole is None else _describe_damage(hole)
+        what = (
+            f"messages {first} to {last} are lost" if first <= last else "only changes other than new messages are lost"
+        )
+        self._queue_log_message(Level.ERROR, f"{where}; {what}")
+
+    def _queue_log_message(self, level: Level, text: str) -> None:
+        self.lines.append(LogLine(level, f"JetStream stream {self._called}: {text}"))
+
+    def _set_locations(self, entry: GroupEntry, location: int) -> None:
+        """Give each message in ``entry`` the disk location at which the entry is stored."""
+        if isinstance(entry, Publish):
+            entry.location = location
+        elif isinstance(entry, Copied):
+            entry.message.location = location
+        elif isinstance(entry, PublishBatch):
+            for publish in entry.messages:
+                publish.location = -location
+        elif isinstance(entry, RestorePart):
+            for message in entry.messages:
+                message.location = -location
+
+    # -- proposing ----------------------------------------------------------------------------------------------
+
+    def propose(self, entry: GroupEntry) -> int:
+        if self._ended:
+            return 0
+        segments = self._segments
+        index = segments.next_index
+        self._newest = entry
+        self._seq_before_newest = self.replica.stream.store.last_seq
+        mark = self._seq_before_newest.to_bytes(MARK_SIZE, "little")
+        if isinstance(entry, Publish):
+            entry.location = segments.append(index, mark + self._codec.publishes.encode(entry))
+        elif isinstance(entry, Publishes):
+            index = self._append_row(entry.messages)
+        else:
+            self._set_locations(entry, segments.append(index, mark + self._codec.encode(entry)))
+        self._committed.append((index, entry))
+        if not self.has_promised and not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver)):
+            self.has_promised = True
+        if not self._is_touched:
+            self._is_touched = True
+            self.touched.append(self)
+        return index
+
+    def _append_row(self, messages: list[Publish]) -> int:
+        """Append one entry per message, so that each message has its own location. Return the last index."""
+        segments, publishes, last_seq = self._segments, self._codec.publishes, self.replica.stream.store.last_seq
+        index = segments.next_index
+        for message in messages:
+            mark = last_seq.to_bytes(MARK_SIZE, "little")
+            message.location = segments.append(index, mark + publishes.encode(message))
+            index += 1
+            last_seq += 1
+        return index - 1
+
+    def can_accept_all_publishes(self, count: int, size: int) -> bool:
+        """Return whether the stream is certain to accept each publish, so that sequences can be assigned in advance."""
+        return self.replica.stream.takes_all(count, size)
+
+    def take_committed(self) -> list[tuple[int, GroupEntry]]:
+        committed = self._committed
+        if committed:
+            self._committed = []
+        return committed
+
+    def leads(self) -> bool:
+        return not self._ended
+
+    def erase(self, message: StoredMessage) -> None:
+        self._erased.append(message)
+
+    # -- writing and compaction ----------------------------------------------------------------------------------
+
+    def flush(self) -> bool:
+        """Write the proposed entries, and return whether an fsync is needed before old segments can be deleted."""
+        self._is_touched = self.has_promised = False
+        if self._ended:
+            return False
+        self._append_last_seq_if_needed()
+        if self._headroom.is_low or self._reclaimer is not None:
+            return self._flush_on_low_space()
+        entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
+        # Allow a larger segment during compaction, so that the moved messages do not end up in another mostly unused
+        # segment.
+        is_moving = self._states_due > 0 or self._flushed_to == self._checkpoint_index
+        size_max = self._max_segment_size() * (2 if is_moving else 1)
+        if self._sparse:
+            self._compact_segment(min(max(entries, _MOVED_MIN), _MOVED_MAX))
+        self.write()
+        newest = self._segments.number
+        if self._erased:
+            self._erase_deleted_messages()
+        is_emptied, self.replica.is_emptied = self.replica.is_emptied, False
+        is_due = is_emptied or (self._segments.size > size_max and not self._write_pages_before_checkpoint())
+        if is_due:
+            self.checkpoint()
+        if is_emptied:
+            self._release_segments_after_purge(newest)
+        is_compressing = self._has_segments_to_compress()
+        if is_compressing:
+            self.body_store.compress_next_part()
+        # This cheap test is usually false, which avoids a call to ``_plan_reclaim_if_wasteful``.
+        may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
+        if not (may_waste and self._plan_reclaim_if_wasteful()):
+            return is_due or is_compressing
+        self._run_space_reclaim_step()
+        return True
+
+    def _append_last_seq_if_needed(self) -> None:
+        """Append a no-op entry if a replay of a damaged log would need the last sequence after the newest entry."""
+        entry = self._newest
+        if entry is None or self._committed:
+            return
+        self._newest = None
+        if self._needs_last_seq_record(entry):
+            self._segments.append(self._segments.next_index, MARK.pack(self.replica.stream.store.last_seq) + _NO_OP)
+
+    def _needs_last_seq_record(self, entry: GroupEntry) -> bool:
+        """Return whether a replay of a damaged log could misjudge how many sequences the newest entry has used."""
+        stream = self.replica.stream
+        # The loss of an update would bring back the previous limits. Revision 1 is the creation.
+        is_updated = self.replica.revision > max(self._checkpoint_revision, 1)
+        if isinstance(entry, (Publish, Publishes)):
+            message = entry if isinstance(entry, Publish) else entry.messages[-1]
+            return is_updated or message.header_size > 0 or not stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
+        if isinstance(entry, (PublishBatch, Copied)) or stream.store.last_seq != self._seq_before_newest:
+            return True
+        return isinstance(entry, (Expire, Adopt)) and (is_updated or stream.config.subject_delete_marker_ttl > 0)
+
+    def _flush_on_low_space(self) -> bool:
+        """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
+        disk, segments = self._headroom, self._segments
+        self.write()
+        if self._erased:
+            self._erase_deleted_messages()
+        reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
+        reclaimer.reclaim_space_if_due(self.replica, self.checkpoint)
+        self._reclaimer = None if reclaimer.can_resume_normal_compaction(self.replica) else reclaimer
+        if segments.size > self._max_segment_size() and not disk.is_full:
+            self.checkpoint()
+        if not has_room_to_compress(disk):
+            segments.abort_compression()
+        elif self._has_segments_to_compress():
+            self.body_store.compress_next_part()
+            return True
+        return reclaimer.needs_another_step or segments.usage.has_segments_to_delete()
+
+    def _has_segments_to_compress(self) -> bool:
+        return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()
+
+    def _max_segment_size(self) -> int:
+        return max(min(SEGMENT_MIN, self._headroom.file_max), _CHECKPOINTS * self._checkpoint_size) + self._overhead
+
+    def _plan_reclaim_if_wasteful(self) -> bool:
+        """Return whether there is unused disk space that should be reclaimed."""
+        usage = self._segments.usage
+        if not self._states_due and usage.is_wasteful(_WASTED * self._max_segment_size()):
+            self._to_empty, self._states_due = usage.segments_to_compact(), _STATES_KEPT
+        return self._states_due > 0
+
+    def _run_space_reclaim_step(self) -> None:
+        """Do one step of reclaiming disk space. The next step runs after the following fsync completes."""
+        if not self._sparse and self._to_empty:
+            self._sparse, self._emptied_to = self._to_empty.pop(), 0
+        if self._sparse:
+            self._compact_segment(_MOVED_MAX)
+            self.write()
+        elif not self._write_pages_before_checkpoint():
+            self.checkpoint()
+            self._states_due -= 1
+            self._segments.usage.mark_compaction_finished()
+
+    def schedule_maintenance(self) -> None:
+        """Request a flush if there is disk space to reclaim or a segment to compress."""
+        is_low = self._headroom.is_low or self._reclaimer is not None
+        if (is_low or self._plan_reclaim_if_wasteful() or self._has_segments_to_compress()) and not self._is_touched:
+            self._is_touched = True
+            self.touched.append(self)
+
+    def _write_pages_before_checkpoint(self) -> bool:
+        """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
+        if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
+            self._postponed += 1
+            return True
+        self._postponed = 0
+        return False
+
+    def _release_segments_after_purge(self, segment: int) -> None:
+        """Release ``segment`` and all earlier segment files after a purge has emptied the stream (STR-PRG-011)."""
+        if len(self.replica.stream.store):  # New messages arrived right after the purge.
+            compaction.empty_segment(self.replica.stream.store, segment)
+            self.checkpoint()
+        self.checkpoint()  # Segments are deleted only when the last two checkpoints do not need them.
+
+    def write(self) -> None:
+        """Write the proposed entries to disk."""
+        self._segments.flush()
+
+    def _erase_deleted_messages(self) -> None:
+        """Erase the securely deleted messages, after making sure that a restart needs none of their records."""
+        erased, self._erased = self._erased, []
+        stream, usage = self.replica.stream, self._segments.usage
+        is_simple = len(erased) == 1 and not usage.is_erasing and not usage.stray_record_ranges()
+        for message in erased:
+            is_simple = mark_for_erasure(self.body_store, message) and is_simple
+        # A restart replays the newest segment, and in some streams that replay reads older messages.
+        is_replayed = any(number == self._segments.number for number, _, _ in usage.stray_record_ranges())
+        needs_checkpoint = (
+            is_replayed or stream.can_read_or_rewrite_bodies() or stream.config is not self._checkpoint_config
+        )
+        if needs_checkpoint or not is_simple:
+            usage.is_erasing = True
+            if not self._headroom.is_low:
+                compaction.merge_small_segments(stream.store, usage)
+            self.checkpoint()
+        self._segments.disk.sync_now()
+        erase_stray_records(stream.store, self.body_store)
+        if needs_checkpoint or not is_simple:
+            self.checkpoint()  # A damaged checkpoint falls back to the previous one, which must not need them either.
+            self._segments.remove_unused()
+
+    def checkpoint(self) -> None:
+        """Start a new segment that begins with a checkpoint of the current state."""
+        segments, stream = self._segments, self.replica.stream
+        if not self._sparse and not self._states_due:
+            self._sparse, self._emptied_to = segments.usage.next_segment_to_compact(), 0
+        paging.save_all(stream.store)
+        segments.usage.record_end_index_and_seq(segments.number, segments.next_index, stream.store.last_seq)
+        segments.advance()
+        checkpoint = self.replica.index()
+        self._checkpoint_size, self._checkpoint_index = len(checkpoint), segments.next_index
+        self._headroom.reserve_for_checkpoint(len(checkpoint))
+        segments.roll_segment(checkpoint)
+        self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
+        self._checkpoint_revision = self.replica.revision
+        segments.usage.record_msg_id_range(segments.number, stream.msg_id_seq_bounds())
+
+    def checkpoint_at_shutdown(self) -> None:
+        """Write a checkpoint if the next start would have many entries to replay. Call this at shutdown."""
+        most = max(REPLAYED_MAX, len(self.replica.stream.store.subjects) // _SUBJECTS_PER_ENTRY)
+        if not self._ended and self._segments.next_index - self._checkpoint_index > most:
+            self.checkpoint()
+
+    def _compact_segment(self, most: int) -> None:
+        """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
+        try:
+            self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
+        except LostBodyError:  # Part of the index is damaged, which the next startup reports.
+            self._emptied_to = 0
+        if not self._emptied_to:
+            self._sparse = 0
+
+    def removable_segments(self) -> list[int]:
+        """Return the segments that can be removed after the data written by ``flush`` is durable."""
+        return self._segments.usage.segments_to_delete()
+
+    def delete_unused_segments(self, among: list[int] | None = None) -> None:
+        """Delete the segment files that are no longer needed, or only those listed in ``among``.
+
+        Call ``delete_unused_segments`` only after the checkpoints that replace the old segments are durable.
+        """
+        if not self._ended:
+            self._segments.remove_marked_for_deletion(among)
+            self.schedule_maintenance()
+
+    def end(self) -> None:
+        """Stop accepting and writing entries, because the stream was deleted."""
+        self._ended = True
+
+
+def _last_seq_after_entry(found: Opened, position: int) -> Seq | None:
+    """Return the stream's last sequence after the entry at ``position`` was first applied, or None if it is unknown."""
+    if position + 1 == len(found.entries):
+        return None
+    (index, data, _), (next_index, next_data, _) = found.entries[position : position + 2]
+    after: Seq = MARK.unpack_from(next_data)[0]
+    return after if next_index == index + 1 or data[:MARK_SIZE] == next_data[:MARK_SIZE] else None
+
+
+def _describe_sequences(seqs: list[Seq]) -> str:
+    """Return the start of a log message about the sequences ``seqs``, such as "message 5 is"."""
+    return f"message {seqs[0]} is" if len(seqs) == 1 else f"{len(seqs)} messages from {seqs[0]} to {seqs[-1]} are"
+
+
+def _describe_damage(hole: Hole) -> str:
+    return f"{hole.file} is damaged from byte {hole.at} to {hole.end} ({hole.reason})"

@@ -1,0 +1,90 @@
+"""Reading records from numbered files through a read-ahead cache."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, final
+
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.disk import Disk, Unreadable
+from refjs.core.storage.records import (
+    BAD_FRAME,
+    FRAME_SIZE,
+    OVERHEAD,
+    TORN,
+    UNSALTED,
+    parse_data_length,
+    parse_record,
+    read_intact_record,
+    salt_at_offset,
+)
+
+_WINDOWS_MAX: Final = 8
+_NEAR: Final = 4 << 10
+_AHEAD: Final = 64 << 10
+NO_END: Final = 1 << 60
+
+
+@final
+class ReadCache:
+    """A read-ahead cache for numbered files.
+
+    The cache keeps recently read ranges, so reading messages in order rarely needs disk access. The caller must clear
+    the cache with ``clear_cache`` if any existing bytes of a file change.
+    """
+
+    def __init__(self, disk: Disk, name: Callable[[int], str]) -> None:
+        """Create a cache that reads from ``disk``. ``name`` maps a file number to a file name."""
+        self._disk = disk
+        self._name = name
+        self._windows: list[tuple[int, int, bytes]] = []
+
+    def clear_cache(self) -> None:
+        """Discard all cached data."""
+        self._windows = []
+
+    def read_record(self, number: int, at: int, salt: int, end: int = NO_END) -> tuple[int, bytes]:
+        """Return the number and the data of the record at offset ``at``. Raise ``LostBodyError`` if it is damaged.
+
+        No bytes from offset ``end`` onwards are cached. A record from store formats 1 to 4 is accepted without the
+        salt. Such records are no longer written, so a misdirected write cannot produce one.
+        """
+        try:
+            data, begin = self._read_through_cache(number, at, OVERHEAD, end)
+            intact = read_intact_record(data, begin, salt_at_offset(salt, at))
+            if intact is not None:
+                return intact
+            found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
+            if found.size == BAD_FRAME:
+                salt, found = UNSALTED, parse_record(data, begin, len(data), UNSALTED)
+            if found.size == TORN:  # The record may be complete but longer than the bytes read so far.
+                size = parse_data_length(data[begin : begin + FRAME_SIZE], salt_at_offset(salt, at))
+                data, begin = self._read_through_cache(number, at, max(size, 0) + OVERHEAD, end)
+                found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
+        except Unreadable as error:
+            raise LostBodyError(str(error)) from error
+        if found.size < 0 or found.problem:
+            raise LostBodyError(f"{self._name(number)} is damaged at byte {at}")
+        return found.number, data[begin + FRAME_SIZE : begin + FRAME_SIZE + found.size]
+
+    def _read_through_cache(self, number: int, at: int, size: int, end: int) -> tuple[bytes, int]:
+        """Return a buffer of bytes from the file ``number``, and the position of file offset ``at`` in the buffer.
+
+        The returned buffer holds at least ``size`` bytes from offset ``at``, unless the file ends earlier.
+        """
+        if self._windows:
+            file, begin, data = self._windows[0]
+            if file == number and begin <= at and at + size <= begin + len(data):
+                return data, at - begin
+        ahead = _NEAR
+        for index, (file, begin, data) in enumerate(self._windows):
+            if file == number and begin <= at <= begin + len(data):
+                if at + size <= begin + len(data):
+                    return data, at - begin
+                ahead = _AHEAD  # The access is sequential, so read further ahead.
+                del self._windows[index]
+                break
+        data = self._disk.read_part(self._name(number), at, max(size, min(ahead, end - at)))
+        self._windows.insert(0, (number, at, data))
+        del self._windows[_WINDOWS_MAX:]
+        return data, 0

@@ -1,0 +1,95 @@
+"""Compaction: moving the live messages out of a sparse segment, so that the segment's file can be deleted.
+
+Compaction changes only where message bodies and index pages are on disk. Compaction does not change the logical state
+of the stream. The modules ``replica.stream_log`` and ``cluster.group_bodies`` choose which segment file to compact.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.segment_usage import SegmentUsage
+from refjs.core.stream.index_rebuild import body_label
+from refjs.core.stream.message_index import ROWS
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import Seq
+
+_PAGE_COST: Final = 16
+"""The cost of searching or rewriting one index page during compaction, expressed as a number of moved messages."""
+
+
+def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
+    """Return the sequences of the messages whose bodies are in ``segment``."""
+    pages = store.pages
+    if pages is None:
+        return []
+    return [
+        seq
+        for number in pages.pages_referring_to_segment(segment)
+        for seq in pages.page_seqs_in_segment(segment, number)
+    ]
+
+
+def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
+    """Move the live message bodies and index pages out of ``segment``.
+
+    Compaction skips any message body that cannot be read from disk. Each call starts at the sequence ``start`` and
+    stops after about ``most`` messages, or an equivalent amount of work on index pages. Return the sequence at which
+    the next call should start, or 0 if compaction of the segment is complete.
+    """
+    pages = store.pages
+    assert pages is not None
+    for number in pages.pages_referring_to_segment(segment, start):
+        if most <= 0:
+            return max(number * ROWS, 1)
+        most -= _PAGE_COST
+        for seq in pages.page_seqs_in_segment(segment, number):
+            if seq < start:
+                continue
+            if most <= 0:
+                return seq
+            most -= 1
+            move_body_to_newest_segment(store, seq)
+        pages.tighten_segment_bounds(number)
+    return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)
+
+
+def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> None:
+    """Empty the small segments, if there are enough of them."""
+    for segment in usage.segments_to_merge():
+        empty_segment(store, segment)
+
+
+def move_body_to_newest_segment(store: MessageStore, seq: Seq) -> bool:
+    """Copy the body of a message on disk to the newest segment. Return False if the body cannot be read."""
+    body_store, message = store.body_store, store.get_existing_message(seq)
+    assert body_store is not None
+    try:
+        location = body_store.copy(message.location, body_label(message, body_store))
+    except LostBodyError:
+        if message.size:
+            return False
+        replace_unreadable_body(store, seq, b"")
+    else:
+        _set_body_location(store, message, location)
+    return True
+
+
+def replace_unreadable_body(store: MessageStore, seq: Seq, body: bytes | None) -> None:
+    """Store ``body`` in place of the unreadable body of a message on disk. None marks the body as missing."""
+    body_store, message = store.body_store, store.get_existing_message(seq)
+    assert body_store is not None
+    _set_body_location(
+        store, message, 0 if body is None else body_store.store_body(body, 0, body_label(message, body_store))
+    )
+
+
+def _set_body_location(store: MessageStore, message: StoredMessage, location: int) -> None:
+    assert store.pages is not None
+    assert store.body_store is not None
+    if message.location:
+        store.body_store.release(message.location, message.size)
+        store.add_stray(message.location)
+    store.pages.set_body_location(message.seq, location)

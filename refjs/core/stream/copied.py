@@ -1,0 +1,159 @@
+"""Log entries for mirrored and sourced messages, and the position up to which each origin has been copied.
+
+The log entry for a copied message includes the sequence that the previously copied message had in the origin stream. A
+copied message is stored only if its predecessor from the same origin stream was copied. If a full stream rejects a
+copied message, the later messages are rejected too, so copying never skips a message. A copied message that arrives
+twice is stored only once (P12).
+"""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from refjs.core.storage.codec import Reader, Writer
+from refjs.core.stream.entries import Publish
+from refjs.core.stream.origins import parse_source_header
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import Nanos, Seq, Subject
+
+MIRROR: Final = ""
+"""The key under which a mirror records its progress in the origin stream.
+
+A stream with sources uses one key per source, built by ``origins.source_key``.
+"""
+
+
+@final
+class Copied:
+    """A log entry that copies the message with sequence ``seq`` from the origin stream ``key``.
+
+    ``previous`` is the sequence that the previously copied message had in the origin stream, or 0 if there is none.
+    ``identity`` identifies the origin stream, and changes if that stream is deleted and created again. ``identity`` is
+    empty if the origin stream's server does not report stream identities.
+
+    With ``remembers_id``, a mirror adds the message's ID to its duplicate window (STR-MIR-007). It needs
+    ``Capability.STORE_FORMAT_8``.
+    """
+
+    __slots__ = ("identity", "key", "message", "previous", "remembers_id", "seq")
+
+    def __init__(self, key: str, previous: Seq, seq: Seq, identity: bytes, message: Publish) -> None:
+        self.key = key
+        self.previous = previous
+        self.seq = seq
+        self.identity = identity
+        self.message = message
+        self.remembers_id = False
+
+
+@final
+class PassOver:
+    """A log entry that makes a mirror skip the sequences up to ``seq``, which hold no message in the origin stream."""
+
+    __slots__ = ("seq",)
+
+    def __init__(self, seq: Seq) -> None:
+        self.seq = seq
+
+
+@final
+class Unexpected:
+    """The result of applying a copied message that was already copied or whose predecessor is missing."""
+
+    __slots__ = ()
+
+
+@final
+class Position:
+    """The last sequence that was copied from an origin stream, and the identity of that stream."""
+
+    __slots__ = ("identity", "seq")
+
+    def __init__(self, seq: Seq, identity: bytes) -> None:
+        self.seq = seq
+        self.identity = identity
+
+
+@final
+class Positions:
+    """The last sequence that a stream has copied from each of its origin streams.
+
+    The last copied sequence of a source is remembered even after the source is removed from the configuration
+    (STR-UPD-011).
+    """
+
+    def __init__(self) -> None:
+        self._known: dict[str, Position] = {}
+
+    def copied_position(self, key: str) -> Position | None:
+        """Return how far the origin stream ``key`` has been copied, or None if no message has been copied yet."""
+        return self._known.get(key)
+
+    def is_next_to_copy(self, entry: Copied) -> bool:
+        """Return whether ``entry`` holds the next message to copy from its origin stream.
+
+        If the origin stream was deleted and recreated, the first message of the new stream is accepted as the next
+        message.
+        """
+        known = self._known.get(entry.key)
+        if known is None or (entry.previous == 0 and entry.identity != known.identity):
+            return entry.previous == 0
+        return entry.previous == known.seq < entry.seq
+
+    def record_last_copied(self, entry: Copied) -> None:
+        """Record that the message in ``entry`` is the last message copied from its origin stream."""
+        self._known[entry.key] = Position(entry.seq, entry.identity)
+
+    def rebuild_from_headers(self, messages: list[StoredMessage]) -> None:
+        """Rebuild the last copied sequence of each source from ``Nats-Stream-Source`` headers (STR-SRC-007).
+
+        ``messages`` must be sorted by sequence.
+        """
+        for message in messages:
+            origin = parse_source_header(message.headers()) if message.header_size else None
+            if origin is not None:
+                key, seq, identity = origin
+                self._known[key] = Position(seq, identity)
+
+    def set_mirror_position(self, last_seq: Seq) -> None:
+        """Record that a mirror has copied its origin up to ``last_seq``."""
+        self._known[MIRROR] = Position(last_seq, b"")
+
+    def encode_into(self, writer: Writer) -> None:
+        """Append the canonical encoding of the last copied sequence of every origin stream."""
+        writer.u64(len(self._known))
+        for key in sorted(self._known):
+            writer.text(key)
+            writer.u64(self._known[key].seq)
+            writer.blob(self._known[key].identity)
+
+    @classmethod
+    def decode_from(cls, reader: Reader) -> Positions:
+        """Decode the last copied sequence of every origin stream, as encoded by ``encode_into``."""
+        positions = cls()
+        for _ in range(reader.count()):
+            key = reader.text()
+            positions._known[key] = Position(reader.u64(), reader.blob())
+        return positions
+
+
+def write_copied_entry(writer: Writer, entry: Copied) -> None:
+    """Append the canonical encoding of ``entry``."""
+    writer.text(entry.key)
+    writer.u64(entry.previous)
+    writer.u64(entry.seq)
+    writer.blob(entry.identity)
+    message = entry.message
+    writer.blob(message.subject)
+    writer.u64(message.header_size)
+    writer.blob(message.body)
+    writer.i64(message.timestamp)
+
+
+def read_copied_entry(reader: Reader) -> Copied:
+    """Decode the next ``Copied`` entry from ``reader``."""
+    key, previous, seq, identity = reader.text(), reader.u64(), reader.u64(), reader.blob()
+    subject: Subject = reader.blob()
+    header_size, body = reader.u64(), reader.blob()
+    timestamp: Nanos = reader.i64()
+    return Copied(key, previous, seq, identity, Publish(subject, header_size, body, timestamp))

@@ -1,0 +1,457 @@
+"""The log entries that change a stream's durable state, and the possible results of applying each entry.
+
+Each log entry carries a timestamp chosen by the server that proposed it. Applying a log entry gives the same result on
+every replica and at any time, because the result depends only on the stream's state and the entry
+(docs/decisions/0002).
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Final, TypeAlias, assert_never, final
+
+from refjs.core.errors.table import ApiError
+from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, zigzag_encode
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import Nanos, Seq, Subject
+
+
+@final
+class Publish:
+    """A log entry for a published message. The stream accepts or rejects the message when the entry is applied.
+
+    ``location`` is the position of the entry in its log, in the same form as ``StoredMessage.location``. The
+    ``location`` attribute is not serialized with the log entry.
+
+    With ``ends_schedule``, the message removes the schedule that its headers name even if it is a copy or has no
+    interest (STR-SCH-010). It needs ``Capability.STORE_FORMAT_10``. Older logs must replay without that rule, because
+    they can contain later firings of the schedule.
+    """
+
+    __slots__ = ("body", "ends_schedule", "header_size", "location", "subject", "timestamp")
+
+    def __init__(self, subject: Subject, header_size: int, body: bytes, timestamp: Nanos) -> None:
+        self.subject = subject
+        self.header_size = header_size
+        self.body = body
+        self.timestamp = timestamp
+        self.location = 0
+        self.ends_schedule = False
+
+
+def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
+    """Return a copy of ``entry`` with a different body."""
+    made = Publish(entry.subject, header_size, body, entry.timestamp)
+    made.location = -abs(entry.location)
+    made.ends_schedule = entry.ends_schedule
+    return made
+
+
+def with_timestamp(entry: Publish, timestamp: Nanos) -> Publish:
+    """Return a copy of ``entry`` with a different timestamp."""
+    made = with_body(entry, entry.header_size, entry.body)
+    made.timestamp = timestamp
+    return made
+
+
+class MarkerRules(Enum):
+    """The rules for delete markers. Each value needs the ``Capability`` of its store format."""
+
+    ORIGINAL = 0
+    """TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reason`` identifies a marker."""
+    FORMAT_9 = 1
+    """Markers follow STR-SDM-003 and STR-SDM-006."""
+    FORMAT_10 = 2
+    """A marker also clears the stream's last message ID (STR-EXP-006)."""
+
+
+@final
+class Expire:
+    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010).
+
+    ``marker_rules`` lets older logs replay as before, because other rules could change all later sequences.
+    """
+
+    __slots__ = ("marker_rules", "timestamp")
+
+    def __init__(self, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL) -> None:
+        self.timestamp = timestamp
+        self.marker_rules = marker_rules
+
+
+@final
+class Purge:
+    """Remove the messages that match ``subject`` and have a sequence below ``seq``, except for the newest ``keep``.
+
+    An empty ``subject`` matches every message. A ``seq`` of 0 means that there is no upper bound.
+    """
+
+    __slots__ = ("keep", "seq", "subject", "timestamp")
+
+    def __init__(self, subject: Subject, seq: Seq, keep: int, timestamp: Nanos = 0) -> None:
+        self.subject = subject
+        self.seq = seq
+        self.keep = keep
+        self.timestamp = timestamp
+
+
+@final
+class PurgeRange:
+    """One step of an incremental purge: remove the messages in ``[start, end)`` that match ``subject``.
+
+    An empty ``subject`` matches every message. During an incremental purge, consumers skip past the purged messages
+    only when the final ``Purge`` entry is applied.
+    """
+
+    __slots__ = ("end", "start", "subject", "timestamp")
+
+    def __init__(self, subject: Subject, start: Seq, end: Seq, timestamp: Nanos) -> None:
+        self.subject = subject
+        self.start = start
+        self.end = end
+        self.timestamp = timestamp
+
+
+@final
+class DeleteMessage:
+    """Remove the message at ``seq``. If ``erases`` is true, also overwrite the message on every disk (STR-MDEL-001).
+
+    With ``conceals_id``, the stream keeps only a hash of the message's ID. A leader may set that flag only together
+    with ``erases``, and only if every replica has ``Capability.CONCEALED_IDS``.
+    """
+
+    __slots__ = ("conceals_id", "erases", "seq", "timestamp")
+
+    def __init__(self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False, conceals_id: bool = False) -> None:
+        self.seq = seq
+        self.timestamp = timestamp
+        self.erases = erases
+        self.conceals_id = conceals_id
+
+
+@final
+class Fire:
+    """Fire the schedule at ``seq``, which stores the scheduled message (STR-SCH-005).
+
+    ``following`` is the time at which the schedule fires next. ``target`` is the subject of the new message. If
+    ``target`` is empty, no subject transform applies and the message is stored on the subject in the schedule's
+    ``Nats-Schedule-Target`` header. With ``ends_schedule``, the firing empties the schedule's subject even if the new
+    message has no interest (STR-SCH-010). It needs ``Capability.STORE_FORMAT_10``.
+    """
+
+    __slots__ = ("ends_schedule", "following", "seq", "target", "timestamp")
+
+    def __init__(
+        self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"", *, ends_schedule: bool = False
+    ) -> None:
+        self.seq = seq
+        self.following = following
+        self.timestamp = timestamp
+        self.target = target
+        self.ends_schedule = ends_schedule
+
+
+@final
+class MessageLost:
+    """A log entry that removes the message at ``seq`` because the message cannot be read from disk.
+
+    An unreadable message is removed even if the stream's configuration denies deletes.
+    """
+
+    __slots__ = ("seq", "timestamp")
+
+    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
+        self.seq = seq
+        self.timestamp = timestamp
+
+
+@final
+class TrimRange:
+    """Remove all messages in ``[start, end)``, as one step of enforcing a lowered stream limit.
+
+    The leader proposes ``TrimRange`` entries when an update lowers ``max_msgs``, ``max_bytes`` or ``max_age``.
+    """
+
+    __slots__ = ("end", "start", "timestamp")
+
+    def __init__(self, start: Seq, end: Seq, timestamp: Nanos) -> None:
+        self.start = start
+        self.end = end
+        self.timestamp = timestamp
+
+
+@final
+class TrimPerSubject:
+    """One step of incrementally enforcing a ``max_msgs_per_subject`` that was lowered to ``limit``.
+
+    For each message in ``[start, end)``, remove the oldest message of its subject if the subject is over the limit.
+    """
+
+    __slots__ = ("end", "limit", "start", "timestamp")
+
+    def __init__(self, start: Seq, end: Seq, limit: int, timestamp: Nanos) -> None:
+        self.start = start
+        self.end = end
+        self.limit = limit
+        self.timestamp = timestamp
+
+
+@final
+class Configure:
+    """Apply a new stream configuration, and remove the messages that exceed its limits (STR-UPD-007).
+
+    ``config`` is in the canonical encoding of ``types.plain``. ``Expire`` explains ``marker_rules``.
+    """
+
+    __slots__ = ("config", "marker_rules", "timestamp")
+
+    def __init__(self, config: bytes, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL) -> None:
+        self.config = config
+        self.timestamp = timestamp
+        self.marker_rules = marker_rules
+
+
+Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
+StreamEntry: TypeAlias = Publish | Expire | Removal | Configure | Fire
+
+_PUBLISH: Final = 1
+_EXPIRE: Final = 2
+_PURGE: Final = 3
+_DELETE: Final = 4
+_CONFIGURE: Final = 5
+_FIRE: Final = 6
+_MESSAGE_LOST: Final = 7
+_FIRE_AT: Final = 8
+_ERASE: Final = 9
+_PURGE_RANGE: Final = 10
+_TRIM_RANGE: Final = 11
+_TRIM_PER_SUBJECT: Final = 12
+_ERASE_WITH_ID: Final = 13
+_PUBLISH_ENDING: Final = 16
+_FIRE_ENDING: Final = 17
+_EXPIRE_KINDS: Final = [_EXPIRE, 14, 18]
+_CONFIGURE_KINDS: Final = [_CONFIGURE, 15, 19]
+"""These two lists have one kind for each value of ``MarkerRules``."""
+
+
+def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
+    """Append the canonical encoding of ``entry``."""
+    match entry:
+        case Publish():
+            writer.u64(_PUBLISH_ENDING if entry.ends_schedule else _PUBLISH)
+            writer.blob(entry.subject)
+            writer.u64(entry.header_size)
+            writer.blob(entry.body)
+            writer.i64(entry.timestamp)
+        case Expire():
+            writer.u64(_EXPIRE_KINDS[entry.marker_rules.value])
+            writer.i64(entry.timestamp)
+        case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
+            _write_removal(writer, entry)
+        case Configure():
+            writer.u64(_CONFIGURE_KINDS[entry.marker_rules.value])
+            writer.blob(entry.config)
+            writer.i64(entry.timestamp)
+        case Fire():
+            writer.u64(_FIRE_ENDING if entry.ends_schedule else _FIRE_AT if entry.target else _FIRE)
+            writer.u64(entry.seq)
+            writer.blob(entry.following)
+            writer.i64(entry.timestamp)
+            if entry.target or entry.ends_schedule:
+                writer.blob(entry.target)
+        case _:
+            assert_never(entry)
+
+
+def _write_removal(writer: Writer, entry: Removal) -> None:
+    match entry:
+        case Purge():
+            writer.u64(_PURGE)
+            writer.blob(entry.subject)
+            writer.u64(entry.seq)
+            writer.u64(entry.keep)
+            writer.i64(entry.timestamp)
+        case PurgeRange():
+            writer.u64(_PURGE_RANGE)
+            writer.blob(entry.subject)
+            writer.u64(entry.end)
+            writer.u64(0)  # The on-disk format of a ``PurgeRange`` entry has an unused field at this position.
+            writer.i64(entry.timestamp)
+            writer.u64(entry.start)
+        case DeleteMessage():
+            writer.u64(_ERASE_WITH_ID if entry.conceals_id else _ERASE if entry.erases else _DELETE)
+            writer.u64(entry.seq)
+            writer.i64(entry.timestamp)
+        case MessageLost():
+            writer.u64(_MESSAGE_LOST)
+            writer.u64(entry.seq)
+            writer.i64(entry.timestamp)
+        case TrimRange():
+            writer.u64(_TRIM_RANGE)
+            # On disk, ``TrimRange`` and ``TrimPerSubject`` entries store an inclusive end sequence.
+            writer.u64(entry.end - 1)
+            writer.i64(entry.timestamp)
+            writer.u64(entry.start)
+        case TrimPerSubject():
+            writer.u64(_TRIM_PER_SUBJECT)
+            writer.u64(entry.end - 1)
+            writer.i64(entry.timestamp)
+            writer.u64(entry.limit)
+            writer.u64(entry.start)
+        case _:
+            assert_never(entry)
+
+
+@final
+class PublishEncoder:
+    """A fast encoder for publishes, which produces ``prefix`` followed by the same bytes as ``write_stream_entry``.
+
+    A subject or timestamp that consecutive publishes share is encoded only once.
+    """
+
+    __slots__ = ("_begin", "_end", "_prefix", "_subject", "_timestamp")
+
+    def __init__(self, prefix: bytes) -> None:
+        self._prefix = prefix
+        self._subject: Subject | None = None
+        self._begin = b""
+        self._timestamp: Nanos = 0
+        self._end = encode_varint(0)
+
+    def encode(self, entry: Publish) -> bytes:
+        """Return the canonical encoding of ``entry``."""
+        if entry.ends_schedule:
+            writer = Writer()
+            write_stream_entry(writer, entry)
+            return self._prefix + writer.to_bytes()
+        if entry.subject is not self._subject:
+            self._subject = subject = entry.subject
+            self._begin = b"%b%b%b%b" % (self._prefix, encode_varint(_PUBLISH), encode_varint(len(subject)), subject)
+        if entry.timestamp != self._timestamp:
+            self._timestamp, self._end = entry.timestamp, encode_varint(zigzag_encode(entry.timestamp))
+        body = entry.body
+        return b"%b%b%b%b%b" % (
+            self._begin,
+            encode_varint(entry.header_size),
+            encode_varint(len(body)),
+            body,
+            self._end,
+        )
+
+
+def read_stream_entry(reader: Reader) -> StreamEntry:
+    """Decode the next stream entry from ``reader``. Raise ``CorruptData`` if the bytes are not a valid entry."""
+    kind = reader.u64()
+    if kind in (_PUBLISH, _PUBLISH_ENDING):
+        publish = Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
+        publish.ends_schedule = kind == _PUBLISH_ENDING
+        return publish
+    if kind in _EXPIRE_KINDS:
+        return Expire(reader.i64(), marker_rules=MarkerRules(_EXPIRE_KINDS.index(kind)))
+    if kind in _CONFIGURE_KINDS:
+        return Configure(reader.blob(), reader.i64(), marker_rules=MarkerRules(_CONFIGURE_KINDS.index(kind)))
+    if kind == _FIRE:
+        return Fire(reader.u64(), reader.blob(), reader.i64())
+    if kind in {_FIRE_AT, _FIRE_ENDING}:
+        return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob(), ends_schedule=kind == _FIRE_ENDING)
+    return _read_removal_entry(reader, kind)
+
+
+def read_published_body(reader: Reader) -> bytes | None:
+    """Decode only the body of the next stream entry. Return None if the entry is not a ``Publish``."""
+    kind = reader.u64()
+    if kind not in (_PUBLISH, _PUBLISH_ENDING):
+        return None
+    reader.blob()
+    reader.u64()
+    return reader.blob()
+
+
+def _read_removal_entry(reader: Reader, kind: int) -> Removal:
+    if kind == _PURGE:
+        return Purge(reader.blob(), reader.u64(), reader.u64(), reader.i64())
+    if kind == _PURGE_RANGE:
+        subject, end, _unused, timestamp = reader.blob(), reader.u64(), reader.u64(), reader.i64()
+        return PurgeRange(subject, reader.u64(), end, timestamp)
+    if kind in {_DELETE, _ERASE, _ERASE_WITH_ID}:
+        return DeleteMessage(reader.u64(), reader.i64(), erases=kind != _DELETE, conceals_id=kind == _ERASE_WITH_ID)
+    if kind == _MESSAGE_LOST:
+        return MessageLost(reader.u64(), reader.i64())
+    if kind == _TRIM_RANGE:
+        last, timestamp = reader.u64(), reader.i64()
+        return TrimRange(reader.u64(), last + 1, timestamp)
+    if kind == _TRIM_PER_SUBJECT:
+        last, timestamp, limit = reader.u64(), reader.i64(), reader.u64()
+        return TrimPerSubject(reader.u64(), last + 1, limit, timestamp)
+    raise CorruptData(f"unknown kind of stream entry: {kind}")
+
+
+@final
+class Stored:
+    """The outcome of a publish whose message was stored.
+
+    ``rolled_up`` is ``sub`` or ``all`` if the message was a rollup that replaced earlier messages (STR-ROL-001).
+    ``previous`` is the sequence of the subject's previous message, or 0 if the subject had none.
+    """
+
+    __slots__ = ("message", "previous", "rolled_up")
+
+    def __init__(self, message: StoredMessage, rolled_up: bytes = b"", previous: Seq = 0) -> None:
+        self.message = message
+        self.rolled_up = rolled_up
+        self.previous = previous
+
+
+@final
+class Skipped:
+    """The result of a publish that consumed the sequence ``seq`` but was not stored (STR-SEQ-002).
+
+    A stream with interest retention does not store a message that no consumer is interested in. ``empties`` is true if
+    the message was a rollup of the whole stream, which leaves the stream empty (STR-ROL-005). If the message was a
+    rollup of its subject, ``purge`` is the entry that the leader must propose to remove the earlier messages.
+    """
+
+    __slots__ = ("empties", "purge", "seq")
+
+    def __init__(self, seq: Seq, *, empties: bool = False, purge: Purge | None = None) -> None:
+        self.seq = seq
+        self.empties = empties
+        self.purge = purge
+
+
+@final
+class Duplicate:
+    """The outcome of a publish whose ID was already stored at ``seq`` within the duplicate window (STR-DUP-001)."""
+
+    __slots__ = ("seq",)
+
+    def __init__(self, seq: Seq) -> None:
+        self.seq = seq
+
+
+@final
+class Refused:
+    """The outcome of an entry that was rejected with ``error`` and did not change the stream."""
+
+    __slots__ = ("error",)
+
+    def __init__(self, error: ApiError) -> None:
+        self.error = error
+
+
+@final
+class Removed:
+    """The outcome of an entry that removed ``count`` messages.
+
+    ``markers`` holds the subject delete markers that replaced expired messages (STR-SDM-001).
+    """
+
+    __slots__ = ("count", "markers")
+
+    def __init__(self, count: int, markers: list[Stored] | None = None) -> None:
+        self.count = count
+        self.markers = markers or []
+
+
+PublishOutcome: TypeAlias = Stored | Skipped | Duplicate | Refused
+Outcome: TypeAlias = PublishOutcome | Removed

@@ -1,0 +1,796 @@
+"""The stream state machine, whose state is the result of applying log entries in order (docs/decisions/0002).
+
+``check`` predicts the outcome of a publish without changing the stream, and ``apply`` performs the change. The leader
+may call ``check`` before proposing a message, to reject the message without writing to the log. A message that passes
+``check`` can still be rejected by ``apply``, because other log entries may be applied in between.
+
+A stream has no reference to its consumers. The caller passes ``wanted`` to indicate whether any consumer is interested
+in a message, and calls ``take_removed_messages`` to find out which messages were removed.
+"""
+
+from __future__ import annotations
+
+from typing import Final, assert_never, final
+
+from refjs.core.errors import table
+from refjs.core.errors.table import ApiError
+from refjs.core.storage.body_store import BodyStore
+from refjs.core.stream import counter, schedules
+from refjs.core.stream.counter_sources import build_sourced_increment, carry_over_sources_header
+from refjs.core.stream.duplicate_window import DuplicateWindow, hash_msg_id, is_hashed_msg_id
+from refjs.core.stream.entries import (
+    Configure,
+    DeleteMessage,
+    Duplicate,
+    Expire,
+    Fire,
+    MarkerRules,
+    MessageLost,
+    Outcome,
+    Publish,
+    PublishOutcome,
+    Purge,
+    PurgeRange,
+    Refused,
+    Removed,
+    Skipped,
+    Stored,
+    StreamEntry,
+    TrimPerSubject,
+    TrimRange,
+    with_body,
+)
+from refjs.core.stream.expiry import INVALID, NO_TTL, Expiry
+from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
+from refjs.core.stream.publish_headers import ABSENT, Conditions, parse_publish_conditions
+from refjs.core.stream.schedules import Schedules
+from refjs.core.stream.search import last_matching_message, literal_prefix
+from refjs.core.stream.sequence_limits import LAST_START, START_TOO_FAR
+from refjs.core.stream.store import MessageStore, stored_size, stored_size_for_length
+from refjs.core.subject.grammar import has_wildcards, matches
+from refjs.core.types.config import Discard, StorageKind, StreamConfig
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.profile import Profile
+from refjs.core.types.records import NEVER, StreamState
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import SECOND, Nanos, Seq, Subject
+from refjs.core.wire.headers import build, get, has_header, with_headers, without_headers
+
+HEADERS_MAX: Final = 65_535
+LOST_MAX: Final = 10_000
+"""The maximum number of lost sequences that a stream remembers, which keeps its info response small."""
+_EVERY_SUBJECT: Final = (b"", b">")
+_REASON: Final = b"Nats-Marker-Reason"
+_ROLLUPS: Final = (b"", b"sub", b"all")
+
+
+@final
+class Stream:
+    """The state of one stream."""
+
+    def __init__(
+        self, config: StreamConfig, created: Nanos, profile: Profile, body_store: BodyStore | None = None
+    ) -> None:
+        """Create an empty stream. If ``body_store`` is given, the stream moves older messages from memory to disk."""
+        self.config = config
+        self.takes_any = _takes_any(config)
+        """Whether the stream's configuration allows skipping all publish checks for a message without headers."""
+        self.created = created
+        self.profile = profile
+        self.store = MessageStore(config.storage, config.first_seq, body_store)
+        self.expiry = Expiry(self.store, honours_ttl=config.allow_msg_ttl)
+        self.schedules = Schedules()
+        self.window = DuplicateWindow(config.duplicate_window)
+        self.last_msg_id = b""
+        self._erased_last_id = b""
+        """The plain form of a concealed ``last_msg_id``, for error messages. It is never stored."""
+        self.lost: list[Seq] = []
+        """The most recent messages that were removed since the server started because no disk could read them."""
+        self.lost_bytes = 0
+        self.marker_seq_max: Seq | None = None
+        """The highest sequence that a delete marker may use. Only the replay of a damaged log sets a limit.
+
+        A lost message can leave its subject empty, and the extra marker would take the sequence of the next message.
+        """
+        self.timestamp: Nanos = created
+        self.removed: list[StoredMessage] = []
+        """The messages that were removed since the last call of ``take_removed_messages``."""
+
+    # -- publishing ---------------------------------------------------------------------------------------------
+
+    def check(self, entry: Publish) -> PublishOutcome | None:
+        """Return why a published message would be rejected or treated as a duplicate now, or None.
+
+        The publish checks run in the order of rule STR-PUB-007, and assume that a consumer is interested in the
+        message.
+        """
+        conditions = _parse_publish_headers(entry)
+        return self._check_publish(entry, conditions) or self._check_storable(entry, conditions)
+
+    def _check_publish(self, entry: Publish, conditions: Conditions | None) -> PublishOutcome | None:
+        """Run the checks that apply to every publish, whether or not a consumer is interested in the message."""
+        refused = self.check_sealed_and_size(entry) or self.check_increment(entry, conditions)
+        if refused is not None or conditions is None:
+            return refused
+        return self._check_header_conditions(entry, conditions) or self.check_missing_increment(conditions)
+
+    def check_sealed_and_size(self, entry: Publish) -> Refused | None:
+        """Reject the message if the stream is sealed, or if the message or its headers are too large."""
+        if self.config.sealed:
+            return Refused(table.STREAM_SEALED)
+        if 0 <= self.config.max_msg_size < len(entry.body):
+            return Refused(table.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
+        if entry.header_size > HEADERS_MAX:
+            return Refused(table.STREAM_HEADER_EXCEEDS_MAXIMUM)
+        return None
+
+    def check_stored_form(self, entry: Publish) -> ApiError | None:
+        """Return an error if a message passes the header checks, but cannot be stored.
+
+        That happens if its counter has no valid total, or if added headers make it exceed ``max_msg_size``.
+        """
+        conditions = _parse_publish_headers(entry)
+        if conditions is None or self._check_publish(entry, conditions) is not None:
+            return None
+        stored = self._to_stored_form(entry, conditions)
+        if isinstance(stored, Refused):
+            return stored.error
+        return table.STREAM_MESSAGE_EXCEEDS_MAXIMUM if 0 <= self.config.max_msg_size < len(stored.body) else None
+
+    def check_increment(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
+        """Validate the message's counter increment, if any.
+
+        A counter stream rejects a message without ``Nats-*`` headers.
+        """
+        if conditions is not None and conditions.increment and self.profile.counters:
+            has_payload = entry.header_size < len(entry.body)
+            error = counter.check_increment_header(
+                conditions, is_counter=self.config.allow_msg_counter, has_payload=has_payload
+            )
+            return None if error is None else Refused(error)
+        return self.check_missing_increment(None) if conditions is None else None
+
+    def check_missing_increment(self, conditions: Conditions | None) -> Refused | None:
+        """Reject a message that has no increment if the stream is a counter stream."""
+        if self.config.allow_msg_counter and (conditions is None or not conditions.increment):
+            return Refused(table.MESSAGE_INCR_MISSING)
+        return None
+
+    def _check_storable(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
+        """Run the publish checks that apply only if the message will be stored.
+
+        The size limit applies to the message as it will be stored, including any headers or payload that the server
+        added.
+        """
+        if conditions is not None and 0 <= self.config.max_msg_size < len(entry.body):
+            return Refused(table.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
+        if conditions is not None and conditions.ttl == INVALID and self.profile.per_message_ttl:
+            return Refused(table.MESSAGE_TTL_INVALID)
+        return self.check_room(entry, rolls_up=self.can_bypass_subject_limit(conditions))
+
+    def _check_header_conditions(self, entry: Publish, wanted: Conditions) -> PublishOutcome | None:
+        if wanted.expected_stream and wanted.expected_stream != self.config.name.encode():
+            return Refused(table.STREAM_NOT_MATCH)
+        if wanted.ttl not in (NO_TTL, INVALID) and self.profile.per_message_ttl and not self.config.allow_msg_ttl:
+            return Refused(table.MESSAGE_TTL_DISABLED)
+        known = self.window.find(wanted.msg_id, entry.timestamp) if wanted.msg_id else 0
+        if known and self.profile.dup_before_expected:
+            return Duplicate(known)
+        refusal = self.check_sequences(entry, wanted)
+        if refusal is not None:
+            return refusal
+        if wanted.scheduled and self.profile.schedules:
+            error = schedules.check(self.config, self.store, entry)
+            if error is not None:
+                return Refused(error)
+        if wanted.source and self.profile.refuses_stream_source:
+            return Refused(table.MESSAGE_SOURCE_HDR_NOT_ALLOWED)
+        if known:
+            return Duplicate(known)
+        if wanted.expected_last_msg_id and wanted.expected_last_msg_id != self.last_msg_id:
+            return self._check_expected_last_msg_id(wanted.expected_last_msg_id) or self.check_rollup(wanted)
+        return self.check_rollup(wanted)
+
+    def _check_expected_last_msg_id(self, expected: bytes) -> Refused | None:
+        """Reject an expected last message ID that differs from ``last_msg_id``, unless it is that ID in plain form."""
+        if hash_msg_id(expected) == self.last_msg_id:
+            return None
+        shown = self._erased_last_id if is_hashed_msg_id(self.last_msg_id) else self.last_msg_id
+        return Refused(table.STREAM_WRONG_LAST_MSG_ID.filled(shown.decode(errors="replace")))
+
+    def check_sequences(self, entry: Publish, wanted: Conditions) -> Refused | None:
+        """Check the expected last sequence of the subject and of the stream (STR-EXP)."""
+        if wanted.expected_last_subject_seq != ABSENT:
+            last = self._last_seq_of(wanted.expected_subject or entry.subject)
+            if last != wanted.expected_last_subject_seq:
+                return Refused(table.STREAM_WRONG_LAST_SEQUENCE.filled(last))
+        elif wanted.expected_subject and self.profile.expected_subject_needs_sequence:
+            return Refused(table.STREAM_EXPECTED_LAST_SEQ_PER_SUBJECT_INVALID)
+        if wanted.expected_last_seq not in (ABSENT, self.store.last_seq):
+            return Refused(table.STREAM_WRONG_LAST_SEQUENCE.filled(self.store.last_seq))
+        return None
+
+    def check_rollup(self, wanted: Conditions) -> Refused | None:
+        """Reject a rollup if the stream does not allow rollups or the header value is invalid (STR-ROL-002)."""
+        if not wanted.rollup:
+            return None
+        if not self.config.allow_rollup_hdrs or self.config.deny_purge:
+            return Refused(table.STREAM_ROLLUP_FAILED.filled("rollup not permitted"))
+        if wanted.rollup not in _ROLLUPS:
+            text = wanted.rollup.decode(errors="replace")
+            return Refused(table.STREAM_ROLLUP_FAILED.filled(f'rollup value invalid: "{text}"'))
+        return None
+
+    def can_bypass_subject_limit(self, conditions: Conditions | None) -> bool:
+        """Return whether the message is a rollup that is accepted even if its subject is at the limit (STR-LIM-007)."""
+        return self.profile.rollup_passes_discard_new and conditions is not None and conditions.rollup != b""
+
+    def check_room(self, entry: Publish, *, rolls_up: bool, in_batch: bool = False) -> Refused | None:
+        """Return an error if ``entry`` would exceed a limit, or None. A ``discard: old`` stream always has room."""
+        if self.config.discard is not Discard.NEW:
+            return None
+        return find_limit_error(self.config, self.store, entry, rolls_up=rolls_up, in_batch=in_batch)
+
+    def takes_all(self, count: int, size: int) -> bool:
+        """Return whether the stream is certain to accept ``count`` plain messages of ``size`` bytes in total."""
+        config = self.config
+        if self.takes_any or _has_per_message_checks(config) or config.discard_new_per_subject:
+            return self.takes_any
+        return not (0 < config.max_msgs < len(self.store) + count or 0 < config.max_bytes < self.store.bytes + size)
+
+    def _last_seq_of(self, pattern: Subject) -> Seq:
+        chain = self.store.subjects.get(pattern)
+        if chain is not None:
+            return chain.newest_seq
+        message = last_matching_message(self.store, pattern)
+        return 0 if message is None else message.seq
+
+    # -- applying -----------------------------------------------------------------------------------------------
+
+    def apply(self, entry: StreamEntry) -> Outcome:
+        """Apply a committed entry. The outcome depends only on the stream's state and the entry."""
+        match entry:
+            case Publish():
+                return self.publish(entry, wanted=True)
+            case Expire():
+                return self._expire_messages(entry)
+            case Purge():
+                return self._purge(entry)
+            case PurgeRange():
+                return self._purge_range(entry)
+            case MessageLost():
+                return self._remove_lost_message(entry)
+            case TrimRange():
+                return self._remove_seq_range(entry)
+            case TrimPerSubject():
+                return self._remove_oldest_over_subject_limit(entry)
+            case DeleteMessage():
+                return self._delete_message(entry)
+            case Configure():
+                return self._configure(entry)
+            case Fire():
+                return self.fire(entry, wanted=True)
+            case _:
+                assert_never(entry)
+
+    def publish(self, entry: Publish, *, wanted: bool, checked: bool = False) -> PublishOutcome:
+        """Apply a log entry for a published message.
+
+        Under interest retention, ``wanted`` is false if no consumer is interested in the message. A message that no
+        consumer is interested in consumes a sequence number but is not stored. If ``checked`` is true, the message was
+        validated as part of its atomic batch and is not checked again.
+        """
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        if self.window.ages:
+            self.window.forget(entry.timestamp)
+        if self.takes_any and wanted and not entry.header_size:
+            return self._keep(entry, None)
+        conditions = _parse_publish_headers(entry)
+        outcome = None if checked else self._check_publish(entry, conditions)
+        if outcome is not None:
+            return outcome
+        if not wanted:
+            self._remember(conditions, self.store.last_seq + 1, entry.timestamp)
+            self.remove_ended_schedule(entry)
+            return self.skip(entry.subject, entry.timestamp, b"" if conditions is None else conditions.rollup)
+        entry_stored = entry if conditions is None else self._to_stored_form(entry, conditions)
+        if isinstance(entry_stored, Refused):
+            return entry_stored
+        refused = None if checked else self._check_storable(entry_stored, conditions)
+        return self._keep(entry_stored, conditions) if refused is None else refused
+
+    def skip(self, subject: Subject, timestamp: Nanos, rollup: bytes) -> Skipped:
+        """Use up a sequence for a message that no consumer is interested in.
+
+        If the message is a rollup, it still replaces the earlier messages (STR-ROL-005).
+        """
+        seq = self.store.skip(timestamp)
+        if rollup == b"sub" and (has_wildcards(subject) or self.store.subjects.get(subject) is not None):
+            # Older versions remove nothing here, and every version must apply an entry in the same way.
+            return Skipped(seq, purge=Purge(subject, seq, 0, timestamp))
+        for message in list(self.store.messages()) if rollup == b"all" else ():
+            self._remove_message(message)
+        return Skipped(seq, empties=rollup == b"all")
+
+    def _keep(self, entry: Publish, conditions: Conditions | None) -> Stored:
+        """Store a message that has passed all checks, and remove the messages that it replaces."""
+        message = self.store.append(entry.subject, entry.header_size, entry.body, entry.timestamp, entry.location)
+        previous = message.older_seq
+        self._remember(conditions, message.seq, entry.timestamp)
+        rollup = b"" if conditions is None else conditions.rollup
+        self.enforce_limits(message, rollup)
+        if conditions is not None and conditions.scheduled and self.config.allow_msg_schedules:
+            self._remove_schedule(schedules.cancelled_schedule_subject(message.headers()))
+        return Stored(message, rollup, previous)
+
+    def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
+        """Remove the older messages that exceed the stream's limits or are rolled up after ``message`` is stored."""
+        if message.header_size:
+            self.expiry.add(message)
+        if self.config.allow_msg_schedules:
+            self.schedules.add(message, self.store)
+        if self.config.max_msgs_per_subject > 0:
+            self._enforce_subject_limit(message.subject)
+        self._enforce_stream_limits()
+        if rollup:
+            self._roll_up(message, rollup)
+
+    def last_message_on_subject(self, subject: Subject) -> StoredMessage | None:
+        """Return the last message on ``subject``, or None."""
+        chain = self.store.subjects.get(subject)
+        return None if chain is None else chain.newest
+
+    def remove_ended_schedule(self, entry: Publish) -> None:
+        """Remove the schedule that a copied or skipped message ends, if the stream allows rollups (STR-SCH-010)."""
+        if entry.ends_schedule and self.config.allow_rollup_hdrs and not self.config.deny_purge:
+            self._remove_schedule(schedules.cancelled_schedule_subject(entry.body[: entry.header_size]))
+
+    def _remove_schedule(self, subject: Subject) -> None:
+        """Remove the schedule on ``subject``. Do nothing if ``subject`` is empty (STR-SCH-006, STR-SCH-008)."""
+        for message in self._matching(subject) if subject else ():
+            self._remove_message(message)
+
+    def fire(self, entry: Fire, *, wanted: bool) -> PublishOutcome | Removed:
+        """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
+
+        ``wanted`` is false if the stream has interest retention and no consumer is interested in the message.
+        """
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        schedule = self.store.get(entry.seq) if entry.seq in self.schedules.fired else None
+        if schedule is None:
+            return Removed(0)
+        self.schedules.fired[entry.seq] = entry.timestamp
+        if wanted and schedules.find_loss(self.store, schedule) is None:
+            made = schedules.build_scheduled_message(self.store, schedule, entry)
+            return self._keep(made, _parse_publish_headers(made))
+        # A message that cannot be built, because its content is unreadable, must not replace anything.
+        replaced = b"" if wanted else schedules.find_rollup_subject(schedule, entry)
+        if entry.ends_schedule:
+            self._remove_schedule(schedule.subject)
+        elif entry.following == schedules.ONCE:
+            self._remove_message(schedule)
+        return self.skip(replaced, entry.timestamp, b"sub" if replaced else b"")
+
+    def _to_stored_form(self, entry: Publish, conditions: Conditions) -> Publish | Refused:
+        """Return ``entry`` in the form in which it is stored.
+
+        A counter increment is stored with the counter's new total as its payload. A schedule message is stored with a
+        rollup header. A message TTL that is shorter than the stream's delete marker TTL is raised to the delete marker
+        TTL.
+        """
+        if conditions.increment and self.profile.counters:
+            return self._build_counter_total_message(entry, conditions.increment)
+        if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
+            entry = schedules.with_rollup_header(entry, conditions)
+        return self.raise_ttl(entry, conditions.ttl)
+
+    def raise_ttl(self, entry: Publish, ttl: Nanos) -> Publish:
+        """Return ``entry`` with its TTL raised to the delete marker TTL if ``ttl`` is shorter (STR-SDM-004)."""
+        marker_ttl = self.config.subject_delete_marker_ttl
+        if 0 < ttl < marker_ttl and self.config.max_msgs_per_subject != 1:
+            return _copy_with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
+        return entry
+
+    def with_counter_total(self, entry: Publish) -> Publish:
+        """Return the message that a counter increment would store. Return an invalid increment unchanged."""
+        conditions = _parse_publish_headers(entry)
+        if conditions is None or not conditions.increment or not self.profile.counters:
+            return entry
+        if conditions.source:
+            sourced = build_sourced_increment(self.last_message_on_subject(entry.subject), entry)
+            return sourced if isinstance(sourced, Publish) else entry
+        if self.check_increment(entry, conditions) is not None:
+            return entry
+        stored = self._build_counter_total_message(entry, conditions.increment)
+        return stored if isinstance(stored, Publish) else entry
+
+    def _build_counter_total_message(self, entry: Publish, increment: bytes) -> Publish | Refused:
+        last = self.last_message_on_subject(entry.subject)
+        payload = counter.add(last, increment) if last is None or last.find_loss() is None else None
+        if payload is None:
+            return Refused(table.MESSAGE_COUNTER_BROKEN)
+        block = carry_over_sources_header(last, entry.body[: entry.header_size])
+        return with_body(entry, len(block), block + payload)
+
+    def _remember(self, conditions: Conditions | None, seq: Seq, timestamp: Nanos) -> None:
+        self.last_msg_id = b"" if conditions is None else conditions.msg_id
+        if self.last_msg_id:
+            self.window.remember(self.last_msg_id, seq, timestamp)
+
+    def _roll_up(self, message: StoredMessage, scope: bytes) -> None:
+        """Remove the messages that the rollup ``message`` replaces.
+
+        If the subject of a rollup message contains wildcards, the rollup removes the messages on all matching subjects.
+        """
+        if scope == b"sub" and has_wildcards(message.subject):
+            for matched in self._matching(message.subject):
+                if matched is not message:
+                    self._remove_message(matched)
+            return
+        older = self.store.previous_on_subject(message) if scope == b"sub" else self.store.first()
+        while older is not None and older is not message:
+            following = (
+                self.store.previous_on_subject(older)
+                if scope == b"sub"
+                else self.store.first_at_or_after(older.seq + 1)
+            )
+            self._remove_message(older)
+            older = following
+
+    def _enforce_subject_limit(self, subject: Subject) -> None:
+        """Remove the oldest messages on ``subject`` until ``max_msgs_per_subject`` is met (STR-LIM-003).
+
+        The per-subject limit removes old messages regardless of the stream's discard policy.
+        """
+        limit, chain = self.config.max_msgs_per_subject, self.store.subjects.get(subject)
+        while chain is not None and 0 < limit < chain.count:
+            self._remove_message(chain.oldest)
+
+    def _enforce_subject_limits(self) -> None:
+        """Enforce a new per-subject limit on every subject.
+
+        A stream can have a million subjects, but usually only a few of them exceed the per-subject limit.
+        """
+        limit, subjects = self.config.max_msgs_per_subject, self.store.subjects
+        if max([chain.count for chain in subjects.values.values()], default=0) > limit:
+            for subject in [subject for subject, chain in subjects.items_matching(b">") if chain.count > limit]:
+                self._enforce_subject_limit(subject)
+
+    def _enforce_stream_limits(self) -> None:
+        """Under ``discard: old``, remove the oldest messages until the limits hold (STR-LIM-001, STR-LIM-002)."""
+        config, store = self.config, self.store
+        if config.discard is Discard.NEW:
+            return
+        while 0 < config.max_msgs < len(store) or 0 < config.max_bytes < store.bytes:
+            first = store.first()
+            assert first is not None
+            self._remove_message(first)
+
+    def _expire_messages(self, entry: Expire | Configure) -> Removed:
+        timestamp, expiry, count = entry.timestamp, self.expiry, 0
+        self.timestamp = max(self.timestamp, timestamp)
+        self.window.forget(timestamp)
+        is_original = entry.marker_rules is MarkerRules.ORIGINAL
+        iterate = expiry.iterate_by_ttl_then_age if is_original else expiry.iterate_by_age_then_ttl
+        markers: list[Stored] = []
+        for message in iterate(timestamp, self.config.max_age):
+            self._remove_message(message)
+            count += 1
+            if self.config.subject_delete_marker_ttl:
+                self._mark(message, entry, markers)
+        return Removed(count, markers)
+
+    def _mark(self, gone: StoredMessage, entry: Expire | Configure, markers: list[Stored]) -> None:
+        """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
+        if gone.subject in self.store.subjects or gone.find_loss() is not None:
+            return
+        if _is_delete_marker(gone.headers(), entry.marker_rules):
+            return
+        if self.marker_seq_max is not None and self.store.last_seq >= self.marker_seq_max:
+            return
+        ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
+        block = build(b"", [(_REASON, b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
+        marker = self.store.append(gone.subject, len(block), block, entry.timestamp)
+        if entry.marker_rules is MarkerRules.FORMAT_10:
+            self.last_msg_id = b""
+        self.expiry.add(marker)
+        self._enforce_stream_limits()
+        markers.append(Stored(marker, previous=gone.seq))
+
+    def _check_purge_allowed(self) -> Refused | None:
+        if self.config.sealed:
+            return Refused(table.STREAM_SEALED)
+        if self.config.deny_purge:
+            return Refused(table.STREAM_PURGE_FAILED.filled("stream purge not permitted"))
+        return None
+
+    def _purge(self, entry: Purge) -> Outcome:
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        seq, refused = entry.seq, self._check_purge_allowed()
+        if refused is not None:
+            return refused
+        if self.is_emptied_by_purge(entry):
+            if seq > LAST_START:
+                return Refused(table.STREAM_PURGE_FAILED.filled(START_TOO_FAR))
+            self.schedules = Schedules()
+            return Removed(self.store.clear(seq))
+        if entry.subject in _EVERY_SUBJECT and seq and not entry.keep:
+            return self._remove_messages(self._messages_in_range(0, seq, entry.subject))
+        to_remove = self._matching(entry.subject, seq)
+        return self._remove_messages(to_remove[: max(len(to_remove) - entry.keep, 0)])
+
+    def _purge_range(self, entry: PurgeRange) -> Outcome:
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        return self._check_purge_allowed() or self._remove_messages(
+            self._messages_in_range(entry.start, entry.end, entry.subject)
+        )
+
+    def _remove_lost_message(self, entry: MessageLost) -> Removed:
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        before = self.store.bytes
+        self.remove(entry.seq)
+        if self.store.bytes < before:
+            self.count_lost([entry.seq], before - self.store.bytes)
+        return Removed(1)
+
+    def count_lost(self, seqs: list[Seq], size: int = 0) -> None:
+        """Add messages of ``size`` bytes in total to the losses that STREAM.INFO reports (STR-INF-002)."""
+        self.lost += seqs
+        self.lost_bytes += size
+        del self.lost[:-LOST_MAX]
+
+    def _remove_seq_range(self, entry: TrimRange) -> Removed:
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        return self._remove_messages(self._messages_in_range(entry.start, entry.end, b""))
+
+    def _remove_oldest_over_subject_limit(self, entry: TrimPerSubject) -> Removed:
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        count = 0
+        for chain in self.store.subject_chains_between(entry.start, entry.end):
+            if chain.count > entry.limit:
+                self._remove_message(chain.oldest)
+                count += 1
+        return Removed(count)
+
+    def _remove_messages(self, messages: list[StoredMessage]) -> Removed:
+        """Remove ``messages``, which must be sorted oldest first.
+
+        The stream's first sequence is updated only once, after all of the messages are removed.
+        """
+        is_first_among = bool(messages) and messages[0].seq == self.store.first_seq
+        for message in messages:
+            self._remove_message(message, more=True)
+        if is_first_among:
+            self.store.update_first_seq()
+        return Removed(len(messages))
+
+    def _messages_in_range(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
+        """Return the messages in ``[start, end)`` whose subject matches ``pattern``. An empty pattern matches all."""
+        if pattern in _EVERY_SUBJECT:
+            return self.store.messages_between(start, end, lambda _subject: True)
+        beginning = literal_prefix(pattern)
+        return self.store.messages_between(
+            start, end, lambda subject: subject.startswith(beginning) and matches(pattern, subject)
+        )
+
+    def is_emptied_by_purge(self, entry: Purge) -> bool:
+        """Return whether the purge removes every message, provided that the purge is not rejected."""
+        is_whole = entry.subject in _EVERY_SUBJECT and not entry.keep
+        return is_whole and (entry.seq == 0 or entry.seq > max(self.store.last_seq, 1))
+
+    def _matching(self, pattern: Subject, end: Seq = 0) -> list[StoredMessage]:
+        """Return the messages below the sequence ``end`` whose subject matches ``pattern``, oldest first.
+
+        An ``end`` of 0 means that there is no upper bound. An empty pattern matches every subject.
+        """
+        end = end or self.store.last_seq + 1
+        if not pattern:
+            return [message for message in self.store.messages() if message.seq < end]
+        found: list[StoredMessage] = []
+        for _, chain in self.store.subjects.items_matching(pattern):
+            message: StoredMessage | None = chain.oldest
+            while message is not None and message.seq < end:
+                found.append(message)
+                message = self.store.next_on_subject(message)
+        return sorted(found, key=_message_seq)
+
+    def _delete_message(self, entry: DeleteMessage) -> Outcome:
+        self.timestamp = max(self.timestamp, entry.timestamp)
+        seq = entry.seq
+        if self.config.sealed:
+            return Refused(table.STREAM_SEALED)
+        if self.config.deny_delete:
+            return Refused(table.STREAM_MSG_DELETE_FAILED.filled("message delete not permitted"))
+        message = self.store.get(seq)
+        if message is None:
+            return Refused(self._missing_message_error(seq))
+        self._remove_message(message)
+        if entry.conceals_id and message.header_size:
+            self._hash_erased_msg_id(seq)
+        return Removed(1)
+
+    def _hash_erased_msg_id(self, seq: Seq) -> None:
+        """Replace the ID of an erased message with its hash, which still detects duplicates (STR-MDEL-001)."""
+        msg_id, last = self.window.replace_id_with_hash(seq), self.last_msg_id
+        if last and not is_hashed_msg_id(last) and (last == msg_id or seq == self.store.last_seq):
+            self.last_msg_id, self._erased_last_id = hash_msg_id(last), last
+
+    def msg_id_seq_bounds(self) -> tuple[Seq, Seq]:
+        """Return bounds on the sequences of the messages whose IDs are part of the stream's state, or zeros."""
+        if self.window.ages:
+            return self.window.lowest_seq(), self.store.last_seq
+        return (1, self.store.last_seq) if self.last_msg_id else (0, 0)
+
+    def can_read_or_rewrite_bodies(self) -> bool:
+        """Return whether applying an entry may read a stored body, or store another body than was published."""
+        config = self.config
+        return config.allow_msg_counter or config.allow_msg_schedules or config.allow_msg_ttl
+
+    def _missing_message_error(self, seq: Seq) -> ApiError:
+        """Return the error for deleting a missing message, which depends on the storage type (STR-MDEL-002)."""
+        if self.config.storage is StorageKind.FILE and seq > self.store.last_seq:
+            return table.STREAM_MSG_DELETE_FAILED.filled("stream store EOF")
+        if self.config.storage is StorageKind.FILE and (seq == 0 or seq < self.store.first_seq):
+            return table.STREAM_MSG_DELETE_FAILED.filled("no message found")
+        return table.SEQUENCE_NOT_FOUND.filled(seq)
+
+    def _configure(self, entry: Configure) -> Outcome:
+        """Apply a new configuration, and remove the messages that exceed its limits (STR-UPD-007)."""
+        before, old = len(self.store), self.config
+        self.window.forget(entry.timestamp)
+        self.config = decode_stream_config(entry.config)
+        self.takes_any = _takes_any(self.config)
+        self.window.window = self.config.duplicate_window
+        if self.config.allow_msg_ttl:
+            self.expiry.enable_message_ttls()
+        markers: list[Stored] = []
+        for limit in ENFORCEMENT_ORDER:
+            if is_enforced(limit, old, self.config):
+                markers += self._enforce_limit(limit, entry)
+        return Removed(before - len(self.store), markers)
+
+    def _enforce_limit(self, limit: Limit, entry: Configure) -> list[Stored]:
+        """Remove the messages that exceed one limit, and return the delete markers that replace them."""
+        match limit:
+            case Limit.SIZE:
+                self._enforce_stream_limits()
+            case Limit.PER_SUBJECT:
+                self._enforce_subject_limits()
+            case Limit.AGE:
+                return self._expire_messages(entry).markers
+            case _:
+                assert_never(limit)
+        return []
+
+    def remove(self, seq: Seq) -> None:
+        """Remove the message at ``seq`` if it exists, for example after its last acknowledgement (STR-RET)."""
+        message = self.store.get(seq)
+        if message is not None:
+            self._remove_message(message)
+
+    def remove_all_messages(self) -> None:
+        """Remove all messages in constant time, after the last consumer of an interest stream is deleted."""
+        self.store.clear()
+        self.expiry.on_all_messages_removed()
+        self.schedules = Schedules()
+
+    def _remove_message(self, message: StoredMessage, *, more: bool = False) -> None:
+        self.store.remove(message, more=more)
+        self.expiry.forget(message.seq)
+        if self.schedules.fired:
+            self.schedules.forget(message)
+        self.removed.append(message)
+
+    def lose(self, last_seq: Seq) -> None:
+        """Advance the stream's last sequence to ``last_seq`` after messages were lost.
+
+        The sequences of lost messages are never assigned to new messages.
+        """
+        if self.store.last_seq < last_seq:
+            self.count_lost(list(range(max(self.store.last_seq, last_seq - LOST_MAX) + 1, last_seq + 1)))
+            self.store.pass_over(last_seq)
+            self.store.skip(self.timestamp)
+
+    def free_memory(self) -> None:
+        """Release the messages and the duplicate window of a stream that is no longer used."""
+        self.store.free_memory()
+        self.window = DuplicateWindow(self.window.window)
+
+    def take_removed_messages(self) -> list[StoredMessage]:
+        """Return and clear the list of messages removed since the last call, so that consumers can be updated."""
+        removed, self.removed = self.removed, []
+        return removed
+
+    # -- queries -------------------------------------------------------------------------------------------------
+
+    def next_deadline(self) -> Nanos | None:
+        """Return the time at which the next message expires and an ``Expire`` entry is due, or None."""
+        return self.expiry.next_deadline(self.config.max_age)
+
+    def state(self) -> StreamState:
+        """Return the stream's state for STREAM.INFO (STR-INF-002). The caller adds any optional details."""
+        store = self.store
+        return StreamState(
+            messages=len(store),
+            bytes=store.bytes,
+            first_seq=store.first_seq,
+            first_ts=NEVER if store.first_ts is None else store.first_ts,
+            last_seq=store.last_seq,
+            last_ts=NEVER if store.last_ts is None else store.last_ts,
+            num_subjects=len(store.subjects),
+            num_deleted=store.num_deleted,
+            lost=f'"msgs":[{",".join(map(str, self.lost))}],"bytes":{self.lost_bytes}' if self.lost else "",
+        )
+
+    def subject_counts(self, pattern: Subject) -> dict[Subject, int]:
+        """Return the number of messages on each stored subject that matches ``pattern`` (STR-INF-004)."""
+        return {subject: chain.count for subject, chain in self.store.subjects.items_matching(pattern)}
+
+    def check_invariants(self) -> None:
+        """Assert the invariants of the stream, including that its limits hold (P8)."""
+        config, store = self.config, self.store
+        store.check_invariants()
+        self.window.check_invariants()
+        for _, chain in store.subjects.items_matching(b">"):
+            assert config.max_msgs_per_subject <= 0 or chain.count <= config.max_msgs_per_subject
+        if config.discard is Discard.OLD:
+            assert config.max_msgs <= 0 or len(store) <= config.max_msgs
+            assert config.max_bytes <= 0 or store.bytes <= config.max_bytes
+
+
+def _takes_any(config: StreamConfig) -> bool:
+    """Return whether a stream with ``config`` accepts every message that has no headers."""
+    return not _has_per_message_checks(config) and config.discard is not Discard.NEW
+
+
+def _has_per_message_checks(config: StreamConfig) -> bool:
+    """Return whether a stream with ``config`` can reject a message without headers even if it has room."""
+    return config.sealed or config.allow_msg_counter or config.max_msg_size >= 0
+
+
+def _parse_publish_headers(entry: Publish) -> Conditions | None:
+    return parse_publish_conditions(entry.body[: entry.header_size]) if entry.header_size else None
+
+
+def _is_delete_marker(block: bytes, rules: MarkerRules) -> bool:
+    """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
+    has_reason = has_header(block, _REASON) if rules is MarkerRules.ORIGINAL else bool(get(block, _REASON))
+    return has_reason or get(block, b"KV-Operation") == b"PURGE"
+
+
+def _copy_with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
+    """Return ``entry`` with the header ``name`` set to ``value``."""
+    block = with_headers(without_headers(entry.body[: entry.header_size], [name]), [(name, value)])
+    return with_body(entry, len(block), block + entry.body[entry.header_size :])
+
+
+def _message_seq(message: StoredMessage) -> Seq:
+    return message.seq
+
+
+def find_limit_error(
+    config: StreamConfig, store: MessageStore, entry: Publish, *, rolls_up: bool, in_batch: bool
+) -> Refused | None:
+    """Return an error if ``entry`` would exceed a limit of a ``discard: new`` stream, or None.
+
+    If the subject is at its own limit, the subject's oldest message can be removed to make room. In a batch, the
+    per-subject limit is checked last (STR-BAT-014).
+    """
+    chain = store.subjects.get(entry.subject) if config.max_msgs_per_subject > 0 else None
+    full = chain is not None and chain.count >= config.max_msgs_per_subject
+    crowded: Refused | None = None
+    if full and config.discard_new_per_subject and not rolls_up:
+        crowded = Refused(table.STREAM_STORE_FAILED.filled("maximum messages per subject exceeded"))
+        if not in_batch:
+            return crowded
+    yields = chain.oldest if chain is not None and full and crowded is None else None
+    if 0 < config.max_msgs <= len(store) and yields is None:
+        return Refused(table.STREAM_STORE_FAILED.filled("maximum messages exceeded"))
+    size = stored_size(config.storage, entry.subject, entry.header_size, entry.body)
+    freed = (
+        0 if yields is None else stored_size_for_length(config.storage, yields.subject, yields.header_size, yields.size)
+    )
+    if 0 < config.max_bytes < store.bytes + size and freed < size:
+        return Refused(table.STREAM_STORE_FAILED.filled("maximum bytes exceeded"))
+    return crowded
