@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from benchmarks.load import BLOCK
-from refjs.processes.ports import find_free_port
+from refjs.support.processes.ports import find_free_port
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 ROOT: Final = Path(__file__).resolve().parents[1]

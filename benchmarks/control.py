@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from refjs.control import Control, LocalHub
 from refjs.core.wire import client
-from refjs.core_build import CORE
+from refjs.support.core_build import CORE
 
 STREAMS: Final = 100
 MESSAGES: Final = 100_000

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from sim.world.setup import Setup
     from sim.world.topology import Shape
 else:
-    from refjs.lazy_names import lazy_names
+    from refjs.support.lazy_names import lazy_names
 
     __getattr__, __dir__ = lazy_names(
         __name__,

@@ -61,7 +61,7 @@ def _find_first_failure(item: pytest.Function, main: Any, seeds: range, profile:
         from sim.bad_input import BadInputError  # noqa: PLC0415
         from sim.scenarios.application import build_application_scenario, parse_setup  # noqa: PLC0415
     except ModuleNotFoundError as error:
-        from refjs.lazy_names import missing_extra_message  # noqa: PLC0415
+        from refjs.support.lazy_names import missing_extra_message  # noqa: PLC0415
 
         return missing_extra_message("the marker refjs_sim", "sim", error.name or "")
     try:

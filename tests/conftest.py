@@ -23,7 +23,7 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
 import refjs.core.types.units
-import refjs.terminal
+import refjs.support.terminal
 from refjs.testing.peer import find_nats_server
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
@@ -75,7 +75,7 @@ def pytest_configure() -> None:
 @pytest.fixture(autouse=True)
 def _no_progress_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     """Keep progress lines out of a command's output, where they would appear only on a busy machine."""
-    monkeypatch.setattr(refjs.terminal, "QUIET_SECONDS", 3600.0)
+    monkeypatch.setattr(refjs.support.terminal, "QUIET_SECONDS", 3600.0)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

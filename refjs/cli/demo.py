@@ -22,7 +22,7 @@ from refjs.cli.subcommand import run as run_subcommand
 from refjs.conform import Report, TargetError, Verdict, run_vectors
 from refjs.conform.releases import known_failure_baseline
 from refjs.core.types.profile import RELEASES
-from refjs.terminal import Progress, escape_control_chars
+from refjs.support.terminal import Progress, escape_control_chars
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, distributed_nats_server
 from sim.commands import command as sim
 

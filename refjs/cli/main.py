@@ -17,7 +17,7 @@ import sys
 from typing import Final, NamedTuple
 
 import refjs
-from refjs.core_build import COMPILED, CORE, reason_core_not_compiled
+from refjs.support.core_build import COMPILED, CORE, reason_core_not_compiled
 
 _CLONE: Final = os.path.dirname(os.path.dirname(refjs.__file__))  # noqa: PTH120 - importing pathlib slows startup
 OK: Final = 0
@@ -172,7 +172,7 @@ def _explain_missing_module_or_raise(name: str, error: ModuleNotFoundError) -> s
         return f"refjs {name} is not part of this installation: run make {name} in a clone of the repository"
     if missing.startswith("refjs.") or not command.extra:
         raise error
-    from refjs.lazy_names import missing_extra_message  # noqa: PLC0415 - no imports before ``main`` runs
+    from refjs.support.lazy_names import missing_extra_message  # noqa: PLC0415 - no imports before ``main`` runs
 
     is_of_server = name == "conform" and missing in _SERVER
     return missing_extra_message(f"refjs {name}", "server" if is_of_server else command.extra, missing)

@@ -19,7 +19,7 @@ from refjs.conform.flags import write_markdown_and_badge
 from refjs.conform.reports import baseline
 from refjs.conform.run import Verdict
 from refjs.server.machine.descriptors import raise_open_file_limit
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 
 add_parser = conform.add_parser
 _JOBS_MAX: Final = 200

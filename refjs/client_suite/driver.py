@@ -15,7 +15,7 @@ import msgspec
 from refjs.client_suite.record import FailedError, Harm, Transcript
 from refjs.client_suite.scenarios import SuiteError
 from refjs.explain.phrases import printable
-from refjs.processes.supervisor import has_process_groups
+from refjs.support.processes.supervisor import has_process_groups
 
 _LINE_MAX: Final = 4 << 20
 _EVENTS_MAX: Final = 10_000

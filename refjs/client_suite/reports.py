@@ -18,7 +18,7 @@ from refjs.conform.report import escape_non_printable, format_count_with_noun, r
 from refjs.conform.reports.page import render_scorecard, wrap_in_html_document
 from refjs.conform.run import Verdict
 from refjs.conform.scorecard import Result, Row, Scorecard
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 _FINDINGS_IN_FULL: Final = 3
 _LINES_SHOWN: Final = 10

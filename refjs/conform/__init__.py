@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from refjs.conform.run import Outcome, Report, Verdict
     from refjs.conform.vector import VectorError
 else:
-    from refjs.lazy_names import lazy_names
+    from refjs.support.lazy_names import lazy_names
 
     __getattr__, __dir__ = lazy_names(
         __name__,

@@ -43,7 +43,7 @@ from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.profile import profile as profile_of_release
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from refjs.conform import imitation
-from refjs.conform.frames import decode_utf8_lossless
 from refjs.conform.imitation import Imitation
 from refjs.conform.matching import (
     ABSENT,
@@ -22,6 +21,7 @@ from refjs.conform.matching import (
 )
 from refjs.conform.message import FACETS, Received, extract_message_part
 from refjs.conform.vector import Message
+from refjs.support.frames import decode_utf8_lossless
 
 Object: TypeAlias = Mapping[str, Json]
 

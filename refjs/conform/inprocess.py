@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.conform.driver import EPOCH, Driver, Steps
 from refjs.conform.link import Arrival, Link, TargetError
 from refjs.conform.vector import Need, Operation, Stop
 from refjs.core.broker.broker import Broker
@@ -18,6 +17,7 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.profile import DEFAULT, profile
 from refjs.core.types.units import MICROSECOND, MILLISECOND, ConnId, Nanos
+from refjs.support.driver import EPOCH, Driver, Steps
 
 __all__ = ["EPOCH", "BrokerLink", "Steps", "in_process", "new_broker"]
 

@@ -17,7 +17,6 @@ from itertools import count
 from typing import Final, assert_never, final
 
 from refjs.conform.differences import FieldDifference, diff_received_message, diff_value_against_pattern
-from refjs.conform.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless
 from refjs.conform.imitation import Imitation, classify_error_line
 from refjs.conform.limits import is_nested_too_deeply
 from refjs.conform.link import Link, TargetError
@@ -68,6 +67,7 @@ from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client
 from refjs.core.wire.client import MsgReceived, ProtocolError
+from refjs.support.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless
 
 STANDARD_OPTIONS: Final[dict[str, object]] = {
     "verbose": False,

@@ -7,7 +7,6 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.conform.limits import is_nested_too_deeply
 from refjs.conform.matching import (
     ABSENT,
@@ -20,6 +19,7 @@ from refjs.conform.matching import (
 )
 from refjs.conform.vector import Message
 from refjs.core.wire.client import MsgReceived
+from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 
 
 class Received(NamedTuple):

@@ -30,7 +30,7 @@ from refjs.conform.run import (
 from refjs.conform.scorecard import Scorecard
 from refjs.conform.vector import Need
 from refjs.core.types.units import SECOND
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 _RULE_SHOWN: Final = 240
 _LEFTOVERS_SHOWN: Final = 5

@@ -16,7 +16,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.levels import BASICS, Level, level_of_deviation, level_of_vector
 from refjs.conform.matching import Json
 from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 
 @unique

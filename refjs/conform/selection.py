@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from refjs.conform.frames import encode_utf8_lossless
 from refjs.conform.generator.draft import Option
 from refjs.conform.levels import Level, highest_level, levels_needed_by_trace, needs_global_subjects
 from refjs.conform.matching import Json
@@ -18,6 +17,7 @@ from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
 from refjs.conform.vector import Pub, Send, Sub, Vector
 from refjs.conform.vector import Request as VectorRequest
 from refjs.core.subject.grammar import has_wildcards, matches
+from refjs.support.frames import encode_utf8_lossless
 
 _RAW_OPERATION: Final = re.compile(r"^(sub|h?pub)[ \t]+(\S+)", re.IGNORECASE | re.MULTILINE)
 _NOT_GENERATED: Final = frozenset({Level.CORE, Level.HEADERS, Level.AUTHENTICATION, Level.CLUSTERING})

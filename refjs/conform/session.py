@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import final
 
-from refjs.conform.frames import decode_utf8_lossless
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.wire.client import (
     PONG,
@@ -18,6 +17,7 @@ from refjs.core.wire.client import (
     PingReceived,
     PongReceived,
 )
+from refjs.support.frames import decode_utf8_lossless
 
 
 @final

@@ -23,11 +23,11 @@ import jsonschema
 from jsonschema.exceptions import ValidationError, best_match
 
 from refjs.conform import json_file, limits
-from refjs.conform.frames import encode_utf8_lossless
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.matching import ABSENT, Json, PatternError, format_for_report, validate_pattern_syntax
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import HOUR, MILLISECOND, MINUTE, SECOND, Nanos
+from refjs.support.frames import encode_utf8_lossless
 
 SCHEMA_PATH: Final = Path(__file__).parent / "vector.schema.json"
 SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text(encoding="utf-8"))

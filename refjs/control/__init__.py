@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from refjs.control.fields import ControlError
     from refjs.control.local import LocalHub
 else:
-    from refjs.lazy_names import lazy_names
+    from refjs.support.lazy_names import lazy_names
 
     __getattr__, __dir__ = lazy_names(
         __name__,

@@ -21,8 +21,8 @@ from refjs.examine.target import connect, find_system_target, find_target
 from refjs.explain.answer import Question, QuestionError, check_question
 from refjs.explain.causes import Symptom
 from refjs.explain.phrases import describe_duration
-from refjs.lazy_names import missing_extra_message
-from refjs.terminal import escape_control_chars
+from refjs.support.lazy_names import missing_extra_message
+from refjs.support.terminal import escape_control_chars
 
 _DURATION_MAX: Final = 3600 * SECOND
 _DIGITS_MAX: Final = 19

@@ -30,7 +30,6 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import ConnId, Nanos, ServerId
-from refjs.core_build import CORE
 from refjs.server import operators
 from refjs.server.conf.values import ConfigError
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
@@ -50,6 +49,7 @@ from refjs.server.machine.zones import KnownZones
 from refjs.server.options import VERSION, ClusterConfig, LeafConfig, ServerOptions
 from refjs.server.server_id import RandomIdentity
 from refjs.server.websocket_listener import websocket_auth_config
+from refjs.support.core_build import CORE
 
 if TYPE_CHECKING:
     from refjs.core.cluster.node import Node

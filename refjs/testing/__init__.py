@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from refjs.testing.peer import RealServer, RefjsServer
     from refjs.testing.virtual import VirtualClient, VirtualServer
 else:
-    from refjs.lazy_names import lazy_names
+    from refjs.support.lazy_names import lazy_names
 
     __getattr__, __dir__ = lazy_names(
         __name__,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Self, final
 
-from refjs.processes.ports import free_ports as free_ports  # noqa: PLC0414 - public under this name too
+from refjs.support.processes.ports import free_ports as free_ports  # noqa: PLC0414 - public under this name too
 from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.testing.route_proxy import RouteProxy
 

@@ -24,8 +24,8 @@ from typing import Final, Self, final
 import refjs
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
-from refjs.processes import supervisor
 from refjs.server.commands.drop_in import is_refjs_drop_in_script
+from refjs.support.processes import supervisor
 from refjs.testing.durations import Duration, nanoseconds
 
 _READY: Final = "Server is ready"

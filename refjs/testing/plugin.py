@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from refjs.lazy_names import missing_extra_message
+from refjs.support.lazy_names import missing_extra_message
 
 if TYPE_CHECKING:
     from refjs.control.client import AsyncControl, Control

@@ -9,7 +9,6 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, final
 
-from refjs.conform.driver import EPOCH, Driver
 from refjs.core.account.crypto import Crypto
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.broker.broker import Broker
@@ -18,6 +17,7 @@ from refjs.core.storage.cipher import Keyring
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import ConnId, Nanos
+from refjs.support.driver import EPOCH, Driver
 from refjs.testing.durations import Duration, nanoseconds
 
 __all__ = ["EPOCH", "VirtualClient", "VirtualServer"]

@@ -6,7 +6,7 @@ import gc
 from functools import partial
 from typing import final
 
-from refjs.processes.pool import Result, WorkerPool
+from refjs.support.processes.pool import Result, WorkerPool
 from sim.scenarios.scenario import COLLECTIONS
 
 

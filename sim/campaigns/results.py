@@ -19,7 +19,7 @@ import msgspec
 import refjs
 import sim
 from refjs.core.types.units import Nanos
-from refjs.lazy_names import missing_extra_message
+from refjs.support.lazy_names import missing_extra_message
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX

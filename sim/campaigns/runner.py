@@ -12,7 +12,7 @@ from importlib import import_module
 from itertools import islice
 from typing import Final
 
-from refjs.lazy_names import missing_extra_message
+from refjs.support.lazy_names import missing_extra_message
 from sim.analysis.waits import longest_waits
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool

@@ -14,7 +14,7 @@ from importlib import import_module
 from pkgutil import walk_packages
 from typing import Final
 
-from refjs.core_build import COMPILED
+from refjs.support.core_build import COMPILED
 from sim.plans.plan import BadPlanError
 
 SMALL: Final[Mapping[str, Mapping[str, int]]] = {

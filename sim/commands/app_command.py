@@ -14,9 +14,9 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.guarantee import ON_NATS_SERVER
-from refjs.lazy_names import missing_extra_message
-from refjs.processes.pool import sigterm_as_interrupt
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support.lazy_names import missing_extra_message
+from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.app.timeline import timeline
 from sim.app_search import Observations, first_failure
 from sim.bad_input import BadInputError

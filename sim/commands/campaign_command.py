@@ -15,8 +15,8 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.units import SECOND
-from refjs.processes.pool import defer_signals, sigterm_as_interrupt
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support.processes.pool import defer_signals, sigterm_as_interrupt
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from rich.table import Table
 
 from refjs.core.types.guarantee import Guarantee
-from refjs.terminal import escape_control_chars, make_console
+from refjs.support.terminal import escape_control_chars, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.former_names import current_scenario_name

@@ -14,8 +14,8 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.rng import Rng
-from refjs.processes.pool import sigterm_as_interrupt
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED

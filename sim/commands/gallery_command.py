@@ -9,7 +9,7 @@ import msgspec
 from rich.table import Table
 from rich.text import Text
 
-from refjs.terminal import Progress, make_console
+from refjs.support.terminal import Progress, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.commands.plan_commands import plan_with_result

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from refjs.core.types.saved_text import as_utf8
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.verdict import CheckResult, Exit
 from sim.commands.verdict_table import format_result_json, print_verdict

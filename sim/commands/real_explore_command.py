@@ -15,8 +15,8 @@ from typing import Any, Final, final
 
 import msgspec
 
-from refjs.processes.pool import sigterm_as_interrupt
-from refjs.terminal import Progress, escape_control_chars
+from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
 from sim.checkers.verdict import SEVERITY, Exit, Kind

@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 from rich.text import Text
 
 from refjs.core.types.units import MILLISECOND, SECOND
-from refjs.terminal import escape_control_chars, make_console
+from refjs.support.terminal import escape_control_chars, make_console
 from sim.checkers.verdict import CheckResult
 from sim.commands.verdict_table import print_verdict
 from sim.faults import describe

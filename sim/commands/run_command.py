@@ -10,7 +10,7 @@ from typing import Final
 from rich.text import Text
 
 from refjs.core.types.units import SECOND
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result

@@ -9,7 +9,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import msgspec
 
-from refjs.processes.pool import sigterm_as_interrupt
-from refjs.terminal import Progress, make_console
+from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.support.terminal import Progress, make_console
 from sim.campaigns.pool import Pool
 from sim.checkers.verdict import Exit
 from sim.plans.plan import Plan

@@ -10,8 +10,8 @@ from pathlib import Path
 from time import monotonic, time_ns
 
 from refjs.core.types.rng import Rng
-from refjs.core_build import COMPILED
-from refjs.terminal import Progress, escape_control_chars
+from refjs.support.core_build import COMPILED
+from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.exploration.corpus import Corpus
 from sim.exploration.mutators import SHARES

@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
-from refjs.core_build import COMPILED
+from refjs.support.core_build import COMPILED
 from sim.campaigns.pool import Pool
 from sim.checkers.verdict import Kind
 from sim.conformance_pass import conformance_plans

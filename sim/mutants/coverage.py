@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from refjs.core.types.rng import Rng
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.conformance_pass import conformance_plans
 from sim.mutants.campaign import raft_rules_with_bug

@@ -17,7 +17,7 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
-from refjs.terminal import Progress, escape_control_chars
+from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.mutants.operators import sample_mutants
 from sim.mutants.patch import CATALOGUE, Mutant, load_patch_mutants

@@ -6,7 +6,7 @@ if TYPE_CHECKING:
     from sim.pictures.figures import COLORS, holdings, legend, logs, panels, shares
     from sim.pictures.timeline import draw
 else:
-    from refjs.lazy_names import lazy_names
+    from refjs.support.lazy_names import lazy_names
 
     __getattr__, __dir__ = lazy_names(
         __name__,

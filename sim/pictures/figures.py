@@ -13,7 +13,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from refjs.core.types.units import SECOND
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.lanes import groups
 from sim.checkers.evidence import Evidence, collect

@@ -15,7 +15,7 @@ from typing import BinaryIO, Final, final
 from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
 from refjs.control.sandbox import Sandbox
-from refjs.processes.supervisor import Process, kill_group, launch_process
+from refjs.support.processes.supervisor import Process, kill_group, launch_process
 from sim.app.output import clean_line
 from sim.app.timeline import format_timeline
 from sim.checkers.verdict import Kind

@@ -13,7 +13,7 @@ import msgspec
 
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.pictures.story import describe_real_run_steps
 from sim.real.causes import KnownFailure, find_known_failure, list_fault_kinds_and_features
 from sim.real.final_state import END_OF_RUN

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.report.content import Content, build_report_data

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.raft_group import RaftGroup
 from sim.cluster.raft_steps import RaftSteps

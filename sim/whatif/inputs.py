@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.whatif.failures import consumer_config
 from sim.whatif.info_json import ConsumerFile, StreamFile, parse_stream_or_consumer_info
 from sim.whatif.nats_conf import ServerFile, parse_server_settings

@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 from sim.whatif.inputs import NO_STREAM_INFO
 from sim.whatif.report import COMPARED_RELEASE, COMPARED_VERSION, Answer, Report
 from sim.whatif.settings import Load

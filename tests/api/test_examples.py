@@ -125,7 +125,8 @@ def test_every_public_name_is_importable_and_has_a_docstring(package: str) -> No
 
 
 LOADED: Final = (
-    "refjs refjs.conform refjs.lazy_names refjs.support refjs.support.former_names refjs.testing sim sim.former_names"
+    "refjs refjs.conform refjs.support refjs.support.former_names refjs.support.lazy_names "
+    "refjs.testing sim sim.former_names"
 )
 EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "matplotlib", "msgspec", "nacl", "uvloop", "wsproto")
 

@@ -16,7 +16,7 @@ import pytest
 from refjs.cli.main import main
 from refjs.conform.command import MET, NOT_MET, UNREACHABLE, WRONG_USAGE
 from refjs.conform.link import CANNOT_CONNECT
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 from refjs.testing import RefjsServer
 
 GOOD: Final = "protocol/ping_before_connect"
@@ -57,7 +57,10 @@ def test_non_ascii_output_is_escaped_on_an_ascii_terminal(tmp_path: Path) -> Non
     path = tmp_path / "failing.json"
     path.write_text(json.dumps({**FAILING, "title": "PING s'arr\u00eate ici"}))
     # A progress line would appear only on a busy machine.
-    code = "import runpy, refjs.terminal as t; t.QUIET_SECONDS = 3600; runpy.run_module('refjs', run_name='__main__')"
+    code = (
+        "import runpy, refjs.support.terminal as t; t.QUIET_SECONDS = 3600; "
+        "runpy.run_module('refjs', run_name='__main__')"
+    )
     ran = subprocess.run(
         [sys.executable, "-c", code, "conform", "run", "in-process", "--file", str(path)],
         env={**os.environ, "PYTHONIOENCODING": "ascii"},

@@ -20,7 +20,7 @@ from refjs.conform.owned import OwnedServer
 from refjs.conform.owned import server as owned
 from refjs.conform.owned.server_pool import ServerGroup
 from refjs.conform.run import Verdict
-from refjs.processes.supervisor import poll_for
+from refjs.support.processes.supervisor import poll_for
 from tests.conform.helpers import complaints
 
 SERVER: Final = """
@@ -121,7 +121,7 @@ def test_server_that_never_listens_is_stopped_after_a_timeout(monkeypatch: pytes
 
 def test_pause_of_the_test_runner_does_not_count_towards_the_timeout() -> None:
     """Time during which the suite's own process was suspended does not count towards the timeout for a server."""
-    program = "from refjs.processes.supervisor import poll_for; print(); print(sum(1 for _ in poll_for(0.5)))"
+    program = "from refjs.support.processes.supervisor import poll_for; print(); print(sum(1 for _ in poll_for(0.5)))"
     with subprocess.Popen([sys.executable, "-uc", program], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         process.stdout.readline()

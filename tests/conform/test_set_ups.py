@@ -25,7 +25,7 @@ from refjs.conform.owned.server_pool import NO_SETTING
 from refjs.conform.redaction import Secrets, redact_url
 from refjs.conform.run import BLOCKED, NO_LOGIN
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.processes.ports import find_free_port
+from refjs.support.processes.ports import find_free_port
 from refjs.testing import identities
 from tests.conform.foreign import Change, Proxy, without_api
 from tests.conform.helpers import complaints

@@ -17,7 +17,7 @@ from nats.aio.msg import Msg
 from nats.js import JetStreamContext
 from nats.js.api import ConsumerConfig, StreamSource
 
-from refjs.processes.ports import free_ports
+from refjs.support.processes.ports import free_ports
 from refjs.testing import ClusterProcesses, RealServer
 
 pytestmark = pytest.mark.peer

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.core_build import CORE
+from refjs.support.core_build import CORE
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.support.waiting import wait_for_ports_file
@@ -284,8 +284,8 @@ def test_cli_imports_almost_nothing_before_main() -> None:
         "refjs",
         "refjs.cli",
         "refjs.cli.main",
-        "refjs.core_build",
         "refjs.support",
+        "refjs.support.core_build",
         "refjs.support.former_names",
     ]
 

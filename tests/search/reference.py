@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.conform.generator import clients, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS
@@ -37,6 +36,7 @@ from refjs.core.wire.client import MsgReceived
 from refjs.reference import SECOND, ConsumerConfig, JetStream, PullRequest, Server, StreamConfig
 from refjs.reference.pubsub import FlowRequest, Subscription
 from refjs.reference.subjects import overlap
+from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 from tests.search.judge import Judge, Verdict
 from tests.search.reference_account import CONSUMER_ENVELOPE, Account, Publish, Reply, read_ack_subject
 from tests.search.reference_expiry import CHECK_INTERVAL, PacedServer

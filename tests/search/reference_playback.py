@@ -6,7 +6,6 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from refjs.conform.frames import decode_utf8_lossless
 from refjs.conform.link import Link
 from refjs.conform.traces.play import await_pongs, receive_for_players, restart_server, send_step
 from refjs.conform.traces.player import Player
@@ -16,6 +15,7 @@ from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.core.wire.client import PING, MsgReceived
+from refjs.support.frames import decode_utf8_lossless
 from tests.search.reference_account import Publish
 
 

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import Any, Final, TypeAlias
 
-from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.core.wire.client import MsgReceived
 from refjs.reference import ApiError, ConsumerConfig, JetStream, PubAck, StreamConfig
 from refjs.reference import consumer_validation as consumer_rules
@@ -21,6 +20,7 @@ from refjs.reference.fast_batch import FastReply, FlowAck, Gap, Rejection
 from refjs.reference.message import Message
 from refjs.reference.reading import DirectReply
 from refjs.reference.time_text import format_time
+from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 
 Fields: TypeAlias = Mapping[str, Any]
 

@@ -19,7 +19,7 @@ from types import FrameType
 import pytest
 
 from refjs.cli.main import main
-from refjs.processes.pool import sigterm_as_interrupt
+from refjs.support.processes.pool import sigterm_as_interrupt
 from sim.analysis.waits import longest_waits
 from sim.campaigns.results import BadResultsError, Results, Row, code_digest
 from sim.campaigns.runner import NoClusterError, campaign, play

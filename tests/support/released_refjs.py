@@ -10,7 +10,7 @@ from typing import Final, Self
 
 import pytest
 
-from refjs.processes.ports import reserve_port
+from refjs.support.processes.ports import reserve_port
 from refjs.testing.peer import RefjsServer
 from tests.support import missing_tools
 

@@ -8,8 +8,8 @@ import pytest
 from rich.table import Table
 from rich.text import Text
 
-from refjs import terminal
-from refjs.terminal import Progress, escape_control_chars, make_console
+from refjs.support import terminal
+from refjs.support.terminal import Progress, escape_control_chars, make_console
 from tests.support.waiting import until
 
 ODD = "[/dev] :smile: \x1b]0;x\x9b"

@@ -10,7 +10,6 @@ from typing import Final, final
 
 from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, SERVER_ID, Action, Verb, Via
 from refjs.conform.clusters.servers import LEAF, Servers
-from refjs.conform.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless, parse_status
 from refjs.conform.limits import is_nested_too_deeply
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
@@ -20,6 +19,7 @@ from refjs.core.types.peer_id import peer_id
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import MsgReceived, ProtocolError
+from refjs.support.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless, parse_status
 
 API: Final = "$JS.API."
 NO_RESPONDERS: Final = 503

@@ -32,7 +32,7 @@ from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.core.wire.parser import Parser
-from refjs.processes.ports import reserve_port
+from refjs.support.processes.ports import reserve_port
 
 LEAF: Final = "leaf"
 """The name of the leaf node."""

@@ -17,7 +17,7 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace, TraceError
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 
 Source: TypeAlias = Callable[[int], Trace]
 """A function that returns the trace with a given number."""

@@ -23,7 +23,7 @@ from refjs.conform.reports.judgement import redact_failure
 from refjs.conform.reports.output import add_report_flags, print_summary_and_write_files
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)

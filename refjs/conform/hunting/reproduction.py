@@ -39,7 +39,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import Finding
 from refjs.core.types.profile import profile
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 UNREACHABLE: Final = 3
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"

@@ -27,7 +27,7 @@ from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)

@@ -19,9 +19,9 @@ from refjs.conform.link import TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import configuration
 from refjs.conform.redaction import Secrets, redact_command
-from refjs.processes import supervisor
-from refjs.processes.ports import find_free_port
-from refjs.processes.supervisor import poll_for
+from refjs.support.processes import supervisor
+from refjs.support.processes.ports import find_free_port
+from refjs.support.processes.supervisor import poll_for
 
 HOST: Final = LOOPBACK
 _PORT: Final = ANY_PORT

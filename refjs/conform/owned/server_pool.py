@@ -14,7 +14,7 @@ from refjs.conform.owned.configuration import UnsupportedError
 from refjs.conform.owned.server import HOST, OwnedServer
 from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
 from refjs.core.types.units import Nanos
-from refjs.processes.ports import find_free_port
+from refjs.support.processes.ports import find_free_port
 
 NO_SETTING: Final = "not run: the adapter cannot express the vector's settings"
 

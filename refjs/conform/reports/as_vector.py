@@ -17,7 +17,6 @@ from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.differences import required_fields
-from refjs.conform.frames import decode_utf8_lossless, encode_utf8_lossless
 from refjs.conform.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
 from refjs.conform.traces.builder import Case
@@ -41,6 +40,7 @@ from refjs.conform.traces.trace import (
 )
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MILLISECOND
+from refjs.support.frames import decode_utf8_lossless, encode_utf8_lossless
 
 Object: TypeAlias = dict[str, Json]
 

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from refjs.conform import vector
-from refjs.conform.frames import decode_utf8_lossless
 from refjs.conform.inprocess import in_process
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import Arrival, Link
@@ -15,6 +14,7 @@ from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.vector import Need, Operation
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import Nanos
+from refjs.support.frames import decode_utf8_lossless
 
 SAMPLE: Final = "REFJS001"
 """The fixed name prefix that replaces the ``{{u}}`` variable in the reproduction scripts of a report."""

@@ -13,7 +13,6 @@ from refjs.conform.clusters.comparison import Difference
 from refjs.conform.deviation import Deviation
 from refjs.conform.differences import FieldDifference, diff_message_parts, exact_pattern, example_of_expected_message
 from refjs.conform.endpoint import PUBLISH
-from refjs.conform.frames import encode_utf8_lossless, parse_headers, parse_status
 from refjs.conform.imitation import Imitation, is_api_response
 from refjs.conform.interpreter import CLOSED, NOTHING_RECEIVED, Failure, step_index_from_location
 from refjs.conform.matching import Json
@@ -29,6 +28,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import MARK, Step, Trace, has_restarts
 from refjs.conform.vector import Expect, Need, Request, Silent
+from refjs.support.frames import encode_utf8_lossless, parse_headers, parse_status
 
 _REPETITION: Final = re.compile(r" #\d+")
 _MESSAGE: Final = re.compile(r"\[(\d+)\]")

@@ -19,8 +19,8 @@ from refjs.conform.matching import Json, PatternError
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
 from refjs.core.types.profile import DEFAULT, Profile, profile
-from refjs.processes.pool import STOP_REQUESTED, WorkerPool, leave_process_group
-from refjs.terminal import Progress
+from refjs.support.processes.pool import STOP_REQUESTED, WorkerPool, leave_process_group
+from refjs.support.terminal import Progress
 
 _ConvertedChunk: TypeAlias = tuple[int, list[dict[str, Json] | None]]
 """A worker's result: the index of the first test case that it converted, and the resulting vectors."""

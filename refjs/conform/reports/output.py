@@ -25,7 +25,7 @@ from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_scr
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.terminal import print_findings
 from refjs.core.types.profile import DEFAULT, profile
-from refjs.terminal import Progress, escape_control_chars
+from refjs.support.terminal import Progress, escape_control_chars
 
 _STRICT_HELP: Final = "also fail for differences that no official client acts on, such as the wording of an error"
 

@@ -12,12 +12,12 @@ import re
 from collections.abc import Mapping
 from typing import Final, TypeAlias, final
 
-from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.conform.inprocess import EPOCH
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import NOISE
 from refjs.conform.traces.player import Recording
 from refjs.core.wire.client import MsgReceived
+from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 
 Object: TypeAlias = dict[str, Json]
 

@@ -22,7 +22,7 @@ from refjs.conform.reports.steps import describe_steps_to_failure
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces import trace
 from refjs.core.types.profile import Profile
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 _WIDTH: Final = 116
 _OPERATIONS: Final[Mapping[object, str]] = {kind: name for name, kind in vector.STEPS.items()}

@@ -18,7 +18,7 @@ from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.severity import MEANINGS
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure, plain
 from refjs.conform.reports.summary import describe_failure, failed_test_title
-from refjs.terminal import escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 _LINES_IN_FULL: Final = 36
 """Without ``--verbose``, findings are printed in full until they have taken this many lines."""

@@ -7,13 +7,13 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.frames import encode_utf8_lossless, parse_headers
 from refjs.conform.matching import ABSENT
 from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
 from refjs.conform.vector import Pub, Repeat, Stop, Sub, Vector
 from refjs.conform.vector import Request as VectorRequest
 from refjs.conform.vector import Restart as VectorRestart
 from refjs.conform.vector import Step as VectorStep
+from refjs.support.frames import encode_utf8_lossless, parse_headers
 
 _PACE: Final = 12
 _REPEATS: Final = 2000

@@ -19,7 +19,6 @@ from time import strptime
 from typing import Final, NamedTuple
 
 from refjs.conform import imitation
-from refjs.conform.frames import decode_utf8_lossless
 from refjs.conform.matching import Json
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import MARK
@@ -27,6 +26,7 @@ from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire.client import MsgReceived
+from refjs.support.frames import decode_utf8_lossless
 
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z")
 _MIDNIGHT: Final = "T00:00:00Z"

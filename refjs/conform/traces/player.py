@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Final, NamedTuple, assert_never, final
 
-from refjs.conform.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless
 from refjs.conform.matching import Json
 from refjs.conform.traces.moments import MOMENT, add_restart_delays
 from refjs.conform.traces.setup import Setup
@@ -42,6 +41,7 @@ from refjs.core.wire.client import (
     PingReceived,
     PongReceived,
 )
+from refjs.support.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless
 
 _OPTIONS: Final[Mapping[str, Json]] = {
     "verbose": False,

@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 from typing import Final, final
 
-from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.timers import FAR
 from refjs.core.types.profile import Profile
@@ -16,6 +15,7 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, ErrReceived, MsgReceived, PingReceived
+from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.testing.oracle.question import Json, Question, QuestionError
 from refjs.testing.virtual import VirtualClient, VirtualServer
 

@@ -15,8 +15,8 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.processes.pool import STOP_REQUESTED
-from refjs.processes.supervisor import kill_group, launch_process
+from refjs.support.processes.pool import STOP_REQUESTED
+from refjs.support.processes.supervisor import kill_group, launch_process
 from sim import faults as f
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind

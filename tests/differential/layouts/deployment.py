@@ -13,7 +13,7 @@ from functools import partial
 from itertools import count, islice
 from typing import Any, Final, final
 
-from refjs.processes.ports import reserve_port
+from refjs.support.processes.ports import reserve_port
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.layouts.catalogue import Auth, Layout, Mix, Restart
 from tests.differential.layouts.forked import ForkedServer

@@ -18,7 +18,7 @@ from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.traces import trace
 from refjs.conform.traces.trace import TraceError
-from refjs.terminal import Progress
+from refjs.support.terminal import Progress
 from refjs.testing.peer import RealServer
 from sim.clients.scripts import scripts_matching
 

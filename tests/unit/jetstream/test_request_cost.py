@@ -20,8 +20,8 @@ from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityCo
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.wire import client as wire
-from refjs.core_build import COMPILED
 from refjs.server.machine.files import FileDisk
+from refjs.support.core_build import COMPILED
 from refjs.testing.virtual import VirtualServer
 from tests.support.cluster_net import cluster
 from tests.support.work import lines_run, runs_by_line

@@ -63,6 +63,7 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.machine.lazy_modules",
         "refjs.server.ports",
         "refjs.server.settings",
+        "refjs.support.core_build",
         "refjs.support.former_names",
         "refjs.core.types",
         "refjs.core.types.digits",

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from refjs.processes.ports import free_ports
+from refjs.support.processes.ports import free_ports
 from refjs.testing.peer import RefjsServer
 
 HOST = "127.0.0.1"

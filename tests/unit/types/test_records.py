@@ -6,7 +6,7 @@ import gc
 from types import FunctionType, ModuleType
 
 from benchmarks.reuse import RECORDS
-from refjs.core_build import COMPILED
+from refjs.support.core_build import COMPILED
 from refjs.testing.virtual import VirtualServer
 
 STREAM = b'{"name":"S","subjects":["s.*"],"storage":"%b"}'

@@ -6,7 +6,7 @@ import os.path
 from importlib.machinery import EXTENSION_SUFFIXES
 from typing import Final
 
-_HERE: Final = os.path.dirname(__file__)  # noqa: PTH120 - importing pathlib would dominate refjs --version
+_HERE: Final = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120 - importing pathlib slows startup
 COMPILED: Final = any(os.path.exists(f"{_HERE}/core__mypyc{suffix}") for suffix in EXTENSION_SUFFIXES)  # noqa: PTH110
 CORE: Final = "compiled" if COMPILED else "interpreted"
 
