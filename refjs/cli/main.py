@@ -59,9 +59,7 @@ COMMANDS: Final = {
     "conform": Command(
         "refjs.conform.command", "conform", "test a NATS server for conformance", "conform run nats://127.0.0.1:4222"
     ),
-    "oracle": Command(
-        "refjs.testing.oracle.command", "", "show how a correct server responds", "oracle < questions.jsonl"
-    ),
+    "oracle": Command("refjs.oracle.command", "", "show how a correct server responds", "oracle < questions.jsonl"),
     "sim": Command("sim.commands.command", "sim", "simulate clusters under faults", "sim list"),
     "models": Command("refjs.models.command", "", "run the model checker", "models --json", unix_only=True),
     "demo": Command("refjs.cli.demo", "demo", "run a short tour of refjs", "demo", unix_only=True),

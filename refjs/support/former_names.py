@@ -32,6 +32,7 @@ MOVED: Final = {
     "refjs.stream": "refjs.core.stream",
     "refjs.subject": "refjs.core.subject",
     "refjs.terminal": "refjs.support.terminal",
+    "refjs.testing.oracle": "refjs.oracle",
     "refjs.types": "refjs.core.types",
     "refjs.wire": "refjs.core.wire",
 }

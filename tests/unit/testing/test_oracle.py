@@ -16,9 +16,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.core.types.units import HOUR, MINUTE, SECOND
-from refjs.testing.oracle.asked_server import DEADLINES_MAX
-from refjs.testing.oracle.command import Oracle
-from refjs.testing.oracle.question import _MESSAGE, _SENT, OPS, SIZE_MAX
+from refjs.oracle.asked_server import DEADLINES_MAX
+from refjs.oracle.command import Oracle
+from refjs.oracle.question import _MESSAGE, _SENT, OPS, SIZE_MAX
 from tests.tools.tidy import ROOT
 
 Answer: TypeAlias = dict[str, Any]

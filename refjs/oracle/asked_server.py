@@ -15,8 +15,8 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, ErrReceived, MsgReceived, PingReceived
+from refjs.oracle.question import Json, Question, QuestionError
 from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
-from refjs.testing.oracle.question import Json, Question, QuestionError
 from refjs.testing.virtual import VirtualClient, VirtualServer
 
 EPOCH: Final[Nanos] = 1_704_067_200 * SECOND

@@ -8,8 +8,8 @@ import sys
 from typing import IO, TYPE_CHECKING, Final, final
 
 from refjs.core.types.profile import DEFAULT, Profile, profile
-from refjs.testing.oracle.asked_server import AskedServer
-from refjs.testing.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
+from refjs.oracle.asked_server import AskedServer
+from refjs.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
 
 if TYPE_CHECKING:
     from typing import TypeAlias
