@@ -149,7 +149,7 @@ def _run_subcommand(name: str, words: list[str]) -> int:
         # The benchmarks are not part of the installed package, so add the Git checkout to the import path.
         sys.path.append(_CLONE)
     is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
-    module = importlib.import_module("refjs.client_suite.command" if is_client_suite else command.module)
+    module = importlib.import_module("refjs.conform.clients.command" if is_client_suite else command.module)
     if name == SERVE:
         return int(module.main(words, _run_testing_server))
     return int(importlib.import_module("refjs.cli.subcommand").run(module, [name, *words]))

@@ -16,6 +16,7 @@ from typing import Final, final
 MOVED: Final = {
     "refjs.account": "refjs.core.account",
     "refjs.api_json": "refjs.core.api_json",
+    "refjs.client_suite": "refjs.conform.clients",
     "refjs.cluster": "refjs.core.cluster",
     "refjs.conform.driver": "refjs.support.driver",
     "refjs.conform.frames": "refjs.support.frames",

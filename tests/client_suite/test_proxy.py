@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from refjs.client_suite.proxy import Proxy
-from refjs.client_suite.record import Transcript
-from refjs.client_suite.servers import HOST, Server
+from refjs.conform.clients.proxy import Proxy
+from refjs.conform.clients.record import Transcript
+from refjs.conform.clients.servers import HOST, Server
 
 
 @pytest.mark.parametrize("iterations", range(15))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from refjs.client_suite.scenarios import select_scenarios
+from refjs.conform.clients.scenarios import select_scenarios
 
 ROOT = Path(__file__).parents[2]
 CLIENTS = {"go": "nats.go", "javascript": "nats.js", "python": "nats-py", "java": "jnats", "rust": "async-nats"}

@@ -14,13 +14,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.cli.main import main
-from refjs.client_suite import frames
-from refjs.client_suite.driver import Event
-from refjs.client_suite.judge import Application
-from refjs.client_suite.record import FailedError, Harm, ReportedError
-from refjs.client_suite.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
-from refjs.client_suite.session import Limits
-from refjs.client_suite.suite import Suite
+from refjs.conform.clients import frames
+from refjs.conform.clients.driver import Event
+from refjs.conform.clients.judge import Application
+from refjs.conform.clients.record import FailedError, Harm, ReportedError
+from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
+from refjs.conform.clients.session import Limits
+from refjs.conform.clients.suite import Suite
 from tests.support.toolchains import LANGUAGES, build_driver
 
 ROOT = Path(__file__).parents[2]

@@ -13,11 +13,11 @@ from itertools import combinations
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from refjs.client_suite.driver import Driver, start_driver
-from refjs.client_suite.record import FailedError, Harm, ReportedError, SkippedError, Transcript
-from refjs.client_suite.scenarios import Scenario, SuiteError
-from refjs.client_suite.servers import start_nats_server, start_test_server
-from refjs.client_suite.session import Limits, Session
+from refjs.conform.clients.driver import Driver, start_driver
+from refjs.conform.clients.record import FailedError, Harm, ReportedError, SkippedError, Transcript
+from refjs.conform.clients.scenarios import Scenario, SuiteError
+from refjs.conform.clients.servers import start_nats_server, start_test_server
+from refjs.conform.clients.session import Limits, Session
 from refjs.conform.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub

@@ -12,8 +12,8 @@ from typing import IO, Final, Literal, final
 
 import msgspec
 
-from refjs.client_suite.record import FailedError, Harm, Transcript
-from refjs.client_suite.scenarios import SuiteError
+from refjs.conform.clients.record import FailedError, Harm, Transcript
+from refjs.conform.clients.scenarios import SuiteError
 from refjs.explain.phrases import printable
 from refjs.support.processes.supervisor import has_process_groups
 

@@ -6,7 +6,7 @@ import asyncio
 import json
 from typing import Final
 
-from refjs.client_suite.scenarios import Effect, FrameKind
+from refjs.conform.clients.scenarios import Effect, FrameKind
 from refjs.control.rules import api_error_by_code
 from refjs.control.traffic import classify_inbound, classify_outbound
 from refjs.core.api_json.delivery_requests import decode_pull_request

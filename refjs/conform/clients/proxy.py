@@ -11,10 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.client_suite import frames
-from refjs.client_suite.record import FailedError, Harm, Transcript
-from refjs.client_suite.scenarios import Effect, FrameKind
-from refjs.client_suite.servers import HOST, Server
+from refjs.conform.clients import frames
+from refjs.conform.clients.record import FailedError, Harm, Transcript
+from refjs.conform.clients.scenarios import Effect, FrameKind
+from refjs.conform.clients.servers import HOST, Server
 from refjs.core.subject.grammar import matches
 from refjs.core.types.message import Message
 from refjs.core.wire import encode

@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from rich.console import Console
 
-from refjs.client_suite.suite import Outcome
+from refjs.conform.clients.suite import Outcome
 from refjs.conform.levels import Level
 from refjs.conform.report import escape_non_printable, format_count_with_noun, report_to_junit
 from refjs.conform.reports.page import render_scorecard, wrap_in_html_document

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, final
 from urllib.parse import urlsplit
 
-from refjs.client_suite.scenarios import Asset, SuiteError
+from refjs.conform.clients.scenarios import Asset, SuiteError
 from refjs.control.client import AsyncControl
 from refjs.control.fields import Json
 from refjs.core.types.units import SECOND

@@ -11,10 +11,10 @@ from typing import Final
 
 from rich.console import Console
 
-from refjs.client_suite.reports import ClientReport
-from refjs.client_suite.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
-from refjs.client_suite.suite import Suite
 from refjs.conform import command as conform
+from refjs.conform.clients.reports import ClientReport
+from refjs.conform.clients.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
+from refjs.conform.clients.suite import Suite
 from refjs.conform.flags import write_markdown_and_badge
 from refjs.conform.reports import baseline
 from refjs.conform.run import Verdict

@@ -10,12 +10,12 @@ from contextlib import suppress
 from itertools import count
 from typing import Final, NamedTuple, final
 
-from refjs.client_suite import judge
-from refjs.client_suite.driver import Driver, Event
-from refjs.client_suite.proxy import Proxy, Rule
-from refjs.client_suite.record import FailedError, Harm, ReportedError, SkippedError, Transcript
-from refjs.client_suite.scenarios import Effect, Scenario, Step
-from refjs.client_suite.servers import BUCKET, CONSUMER, SUBJECT, Server
+from refjs.conform.clients import judge
+from refjs.conform.clients.driver import Driver, Event
+from refjs.conform.clients.proxy import Proxy, Rule
+from refjs.conform.clients.record import FailedError, Harm, ReportedError, SkippedError, Transcript
+from refjs.conform.clients.scenarios import Effect, Scenario, Step
+from refjs.conform.clients.servers import BUCKET, CONSUMER, SUBJECT, Server
 from refjs.explain.phrases import printable
 
 _WITHOUT_DEADLINE: Final = ("kv_keys", "kv_history", "object_put", "object_get", "drain", "drain_consumer", "flush")

@@ -118,7 +118,7 @@ def read_workloads() -> dict[str, Workload]:
 
 
 def _load_toml_resource(name: str) -> object:
-    return tomllib.loads(files("refjs.client_suite").joinpath(name).read_text("utf-8"))
+    return tomllib.loads(files("refjs.conform.clients").joinpath(name).read_text("utf-8"))
 
 
 class Scenario(NamedTuple):

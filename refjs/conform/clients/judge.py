@@ -9,9 +9,9 @@ import time
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.client_suite.driver import Event
-from refjs.client_suite.record import FailedError, Harm, ReportedError
-from refjs.client_suite.servers import Server
+from refjs.conform.clients.driver import Event
+from refjs.conform.clients.record import FailedError, Harm, ReportedError
+from refjs.conform.clients.servers import Server
 from refjs.explain.phrases import printable
 
 OBJECT: Final = "".join(f"{number:07} " for number in range(70_000)).strip()
