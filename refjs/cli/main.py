@@ -47,7 +47,7 @@ COMMANDS: Final = {
     ),
     "ctl": Command("refjs.control.command", "", "control time and faults on a test server", "ctl advance 1h"),
     "explain": Command(
-        "refjs.examine.command", "conform", "find the cause of a problem on any server", "explain nats://127.0.0.1:4222"
+        "refjs.explain.command", "conform", "find the cause of a problem on any server", "explain nats://127.0.0.1:4222"
     ),
     "install-nats-server": Command(
         "refjs.server.commands.drop_in",

@@ -1,14 +1,14 @@
-"""The operations that answer questions from the record of a test server's decisions (``refjs.explain``)."""
+"""The operations that answer questions from the record of a test server's decisions (``refjs.explain.rules``)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from refjs import explain as explaining
 from refjs.control.fields import ControlError, Json
-from refjs.explain import Decision, Question, QuestionError, Recorder
-from refjs.explain.answer import format_decision
-from refjs.explain.overview import Selection, describe_test_server
+from refjs.explain import rules as explaining
+from refjs.explain.rules import Decision, Question, QuestionError, Recorder
+from refjs.explain.rules.answer import format_decision
+from refjs.explain.rules.overview import Selection, describe_test_server
 
 if TYPE_CHECKING:
     from refjs.control.sandbox import Sandbox

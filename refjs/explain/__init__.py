@@ -1,14 +1,10 @@
-"""The rules that explain a server's decisions (docs/test-an-application/explain.md).
+"""``refjs explain``: finds the cause of a problem on any JetStream server (docs/test-an-application/explain.md).
 
-A ``Recorder`` observes one server or the servers of one cluster, and keeps a bounded record of what they do.
-``explain`` answers a ``Question`` from that record and from the servers' current state. The rules read
-only ``facts.Facts``, so ``refjs.examine`` applies them to any other server.
+- ``rules`` turns facts into explanations. Test servers use it too, with the facts that they record themselves.
+- ``live`` reads those facts from a running server.
+- ``command`` implements the command.
 """
 
-from refjs.explain.answer import Explanation, Question, QuestionError, explain
-from refjs.explain.failed_test import suspicious
-from refjs.explain.overview import overview
-from refjs.explain.record import Decision
-from refjs.explain.recorder import Recorder
+from refjs.explain.rules import Decision, Explanation, Question, QuestionError, Recorder, explain, overview, suspicious
 
 __all__ = ["Decision", "Explanation", "Question", "QuestionError", "Recorder", "explain", "overview", "suspicious"]

@@ -24,6 +24,8 @@ MOVED: Final = {
     "refjs.core_build": "refjs.support.core_build",
     "refjs.engine": "refjs.core.engine",
     "refjs.errors": "refjs.core.errors",
+    "refjs.examine.command": "refjs.explain.command",  # It must precede its package.
+    "refjs.examine": "refjs.explain.live",
     "refjs.jetstream": "refjs.core.jetstream",
     "refjs.lazy_dataclass": "refjs.core.lazy_dataclass",
     "refjs.lazy_names": "refjs.support.lazy_names",
@@ -40,10 +42,17 @@ MOVED: Final = {
 """Maps the former name of each moved module of refjs to its current name. A package takes its submodules along."""
 SPLIT: Final = {
     "refjs.broker": "refjs.core.broker",
+    "refjs.explain": "refjs.explain.rules",
     "refjs.raft": "refjs.core.raft",
 }
 """Maps each package that remains to the package that received its internal submodules."""
-_REMAINING: Final = ("refjs.broker.effects", "refjs.broker.events")
+_REMAINING: Final = (
+    "refjs.broker.effects",
+    "refjs.broker.events",
+    "refjs.explain.command",
+    "refjs.explain.live",
+    "refjs.explain.rules",
+)
 """The submodules that the packages in ``SPLIT`` have today."""
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from typing import Any, ClassVar, Final, TextIO, final
 
-from refjs.explain.phrases import printable
+from refjs.explain.rules.phrases import printable
 from sim.app.scheduler import Scheduler
 
 _NOISE: Final = re.compile(r"\x1b\[[0-9;]*m| at 0x[0-9a-f]+")

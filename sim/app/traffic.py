@@ -15,8 +15,8 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.core.wire.parser import Parser
-from refjs.explain.ack_mistakes import parse_ack_subject
-from refjs.explain.phrases import printable
+from refjs.explain.rules.ack_mistakes import parse_ack_subject
+from refjs.explain.rules.phrases import printable
 from sim.histories.records import AppEvent
 
 EVENTS_MAX: Final = 200_000

@@ -19,7 +19,7 @@ from refjs.core.jetstream.consumers import acks
 from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
-from refjs.explain.phrases import printable
+from refjs.explain.rules.phrases import printable
 from sim.app.traffic import EVENTS_MAX, Journal, Traffic
 from sim.programs.plan import FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
 

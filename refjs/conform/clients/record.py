@@ -7,7 +7,7 @@ from collections import deque
 from enum import StrEnum, unique
 from typing import Final, final
 
-from refjs.explain.phrases import printable
+from refjs.explain.rules.phrases import printable
 
 _LINES_KEPT: Final = 200
 

@@ -21,7 +21,7 @@ from refjs.conform.clients.session import Limits, Session
 from refjs.conform.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
-from refjs.explain.phrases import printable
+from refjs.explain.rules.phrases import printable
 
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""

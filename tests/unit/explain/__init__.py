@@ -1,1 +1,1 @@
-"""Tests of ``refjs.explain``."""
+"""Tests of ``refjs.explain.rules``."""

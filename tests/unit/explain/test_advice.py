@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from refjs.core.types.units import SECOND
-from refjs.explain import Decision, Question, explain
-from refjs.explain.facts import RECENT_MAX
+from refjs.explain.rules import Decision, Question, explain
+from refjs.explain.rules.facts import RECENT_MAX
 from tests.support.virtual_api import received
 from tests.unit.explain.remote import Remote
 from tests.unit.explain.scene import Scene

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
-import refjs.explain
+import refjs.explain.rules
 from refjs.control import operations
 from refjs.core.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
-from refjs.explain import Question, QuestionError, explain
-from refjs.explain.causes import RANKS, SEVERITIES, Symptom
-from refjs.explain.fixes import format_command
+from refjs.explain.rules import Question, QuestionError, explain
+from refjs.explain.rules.causes import RANKS, SEVERITIES, Symptom
+from refjs.explain.rules.fixes import format_command
 from tests.support.virtual_api import received
 from tests.unit.explain.remote import Remote
 from tests.unit.explain.scene import Scene
@@ -314,7 +314,7 @@ def test_names_in_a_command_are_quoted_for_the_shell() -> None:
 
 def test_ranked_causes_and_offered_symptoms_exist() -> None:
     """A misspelt cause would never be reported."""
-    root = Path(refjs.explain.__file__).parents[1]
+    root = Path(refjs.explain.rules.__file__).parents[1]
     code = "".join(
         path.read_text("utf-8") for name in ("explain", "examine", "control") for path in (root / name).glob("*.py")
     )

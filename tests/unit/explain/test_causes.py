@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-import refjs.explain
+import refjs.explain.rules
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
-from refjs.explain import Question, QuestionError, Recorder, explain, overview, record, suspicious
+from refjs.explain.rules import Question, QuestionError, Recorder, explain, overview, record, suspicious
 from tests.support.virtual_api import received
 from tests.unit.explain.scene import Scene
 
@@ -336,7 +336,7 @@ def test_recording_and_explaining_do_not_change_server_output() -> None:
 
 def test_every_cited_rule_exists() -> None:
     """Each rule ID in an explanation is a rule of the catalogue."""
-    package = Path(refjs.explain.__file__).parent
+    package = Path(refjs.explain.rules.__file__).parent
     catalogue = "".join(page.read_text("utf-8") for page in (Path(__file__).parents[3] / "docs/spec").glob("*.md"))
     cited = {
         rule

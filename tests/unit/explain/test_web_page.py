@@ -14,10 +14,10 @@ import pytest
 
 from refjs.control import Control, ControlError, LocalHub
 from refjs.core.types.units import MINUTE
-from refjs.examine.monitoring import Monitoring
-from refjs.examine.page_source import PageSource
-from refjs.examine.reader import Reader, Settings
-from refjs.examine.target import Target, connect
+from refjs.explain.live.monitoring import Monitoring
+from refjs.explain.live.page_source import PageSource
+from refjs.explain.live.reader import Reader, Settings
+from refjs.explain.live.target import Target, connect
 from tests.support.web_page import fill_bucket, serve_page
 
 TEA = {"stream": "KV_prices", "key": "tea", "seq": 2}

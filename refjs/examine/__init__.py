@@ -1,1 +1,0 @@
-"""``refjs explain``: reads facts from any JetStream server, for the rules of ``refjs.explain``."""

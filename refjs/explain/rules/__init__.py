@@ -1,0 +1,14 @@
+"""The rules that explain a server's decisions (docs/test-an-application/explain.md).
+
+A ``Recorder`` observes one server or the servers of one cluster, and keeps a bounded record of what they do.
+``explain`` answers a ``Question`` from that record and from the servers' current state. The rules read
+only ``facts.Facts``, so ``refjs.explain.live`` applies them to any other server.
+"""
+
+from refjs.explain.rules.answer import Explanation, Question, QuestionError, explain
+from refjs.explain.rules.failed_test import suspicious
+from refjs.explain.rules.overview import overview
+from refjs.explain.rules.record import Decision
+from refjs.explain.rules.recorder import Recorder
+
+__all__ = ["Decision", "Explanation", "Question", "QuestionError", "Recorder", "explain", "overview", "suspicious"]

@@ -1,0 +1,77 @@
+"""Builds the ``nats`` command that removes a cause. A suggested value is usually twice the current one."""
+
+from __future__ import annotations
+
+import shlex
+
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import SECOND, Nanos
+from refjs.explain.rules.facts import ConsumerFacts, StreamFacts
+
+
+def format_command(action: str, names: list[str], *flags: str) -> str:
+    """Return a ``nats`` command for a POSIX shell, or an empty string if a name cannot be shown as it is."""
+    words = [*flags, "--", *names] if any(each.startswith("-") for each in names) else [*names, *flags]
+    # The ``nats`` command reads further arguments from a file if an argument starts with "@".
+    is_safe = all(each.isprintable() and not each.startswith("@") for each in words)
+    return f"nats {action} {shlex.join(words)}" if is_safe else ""
+
+
+def stream_edit_command(stream: StreamFacts, flag: str) -> str:
+    """Return the command that changes one setting of a stream."""
+    return format_command("stream edit", [stream.config.name], flag)
+
+
+def duplicate_window_command(stream: StreamFacts, span: Nanos) -> str:
+    """Return the command that makes the duplicate window longer than ``span``, unless ``max_age`` limits the window."""
+    step = max(stream.config.duplicate_window, SECOND)
+    window = max(span // step + 1, 2) * step
+    return "" if stream.config.max_age else stream_edit_command(stream, f"--dupe-window={format_duration(window)}")
+
+
+def stream_fix_command(cause: str, stream: StreamFacts) -> str:
+    """Return the command for a cause that lies in a stream's settings, or an empty string."""
+    config = stream.config
+    if cause == "delete_markers":
+        return format_command("kv compact", [config.name.removeprefix("KV_")])
+    per_subject = f"--max-msgs-per-subject={2 * config.max_msgs_per_subject}" * (config.max_msgs_per_subject > 0)
+    flag = {
+        "removed_by_max_age": f"--max-age={format_duration(max(2 * config.max_age, 3600 * SECOND))}"
+        * (config.max_age > 0),
+        "removed_by_max_msgs": f"--max-msgs={2 * config.max_msgs}" * (config.max_msgs > 0),
+        "removed_by_max_bytes": f"--max-bytes={2 * config.max_bytes}" * (config.max_bytes > 0),
+        "removed_by_max_msgs_per_subject": per_subject,
+        "subject_full": per_subject,
+        "message_size_limit": f"--max-msg-size={2 * config.max_msg_size}",
+        "no_interest": "--retention=limits",
+        "removed_by_lost_interest": "--retention=limits",
+        "no_ack": "--ack",
+    }.get(cause)
+    return stream_edit_command(stream, flag) if flag else ""
+
+
+def consumer_fix_command(cause: str, stream: StreamFacts, consumer: ConsumerFacts) -> str:
+    """Return the command for a cause that lies in a consumer's settings, or an empty string."""
+    config, names = consumer.config, [stream.config.name, consumer.name]
+    if cause == "paused":
+        return format_command("consumer resume", names)
+    if cause == "pinned":
+        return format_command("consumer unpin", [*names, *config.priority_groups[:1]])
+    if cause == "started_later":
+        flags = [f"--filter={each.decode()}" for each in consumer.filters]
+        return format_command(
+            "consumer add", [names[0], f"{names[1]}-all"], "--pull", "--deliver=all", *flags, "--defaults"
+        )
+    wait = f"--wait={format_duration(max(2 * consumer.ack_wait, 30 * SECOND))}" * (not config.backoff)
+    threshold = format_duration(max(2 * config.inactive_threshold, 3600 * SECOND))
+    flag = {
+        "max_ack_pending": f"--max-pending={2 * config.max_ack_pending}",
+        "max_deliver": f"--max-deliver={2 * config.max_deliver}" * (config.max_deliver > 0),
+        "late_ack": wait,
+        "batch_too_large": wait,
+        "short_duration": wait * (0 < consumer.ack_wait < SECOND),
+        "headers_only": "--no-headers-only",
+        "expires_when_idle": f"--inactive-threshold={threshold}",
+    }.get(cause)
+    # The ``nats`` command edits only durable consumers.
+    return format_command("consumer edit", names, flag) if flag and config.durable_name else ""

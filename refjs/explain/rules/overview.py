@@ -1,0 +1,214 @@
+"""The state of a whole server as JSON, for the web page."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice
+from typing import Final, NamedTuple, final
+
+from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
+from refjs.core.types.time_text import format_time
+from refjs.core.wire import headers
+from refjs.explain.rules.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
+from refjs.explain.rules.phrases import client_label, printable
+from refjs.explain.rules.problems import dedupe_and_add_fix_commands, find_problems
+from refjs.explain.rules.record import Decision
+from refjs.explain.rules.recorded_facts import RecordedFacts
+from refjs.explain.rules.recorder import Recorder
+
+LISTED_MAX: Final = 200
+"""The number of problems, of streams, of consumers per stream and of connections that an overview lists."""
+MESSAGES_MAX: Final = 25
+_REVISIONS_MAX: Final = 64
+"""The longest history that a bucket can have."""
+_SECRET_NAME: Final = re.compile(r"auth|token|secret|pass|pwd|key|cred|cookie|session|jwt|sig|seed", re.IGNORECASE)
+_SECRET_VALUE: Final = re.compile(r"\b(?i:bearer|basic) |eyJ|://[^/ ]*@|-----BEGIN|\bS[A-Z2-7]{57}")
+
+
+class Selection(NamedTuple):
+    """What an overview shows in detail. The fields are those of the control operation ``overview``."""
+
+    stream: str = ""
+    account: str = ""
+    before: int = 0
+    consumer: str = ""
+    seq: int = 0
+    key: str = ""
+    find_stream: str = ""
+    find_item: str = ""
+
+
+def overview(recorder: Recorder, stream: str = "", account: str = "", before: int = 0) -> dict[str, object]:
+    """Return the problems, streams, consumers and connections as JSON.
+
+    For the stream named ``stream``, include its last ``MESSAGES_MAX`` sequences below ``before``, or its newest
+    sequences if ``before`` is 0.
+    """
+    return describe_test_server(recorder, Selection(stream, account, before))
+
+
+def describe_test_server(recorder: Recorder, selection: Selection) -> dict[str, object]:
+    """Return the overview of a test server, which hides nothing."""
+    connections = [
+        {"name": client_label(each), "account": each.account.name, "subscriptions": len(each.subs)}
+        for each in islice(recorder.servers.connections().values(), LISTED_MAX)
+    ]
+    whole = Overview(RecordedFacts(recorder), shows_payloads=True, shows_secrets=True)
+    return whole.to_json(selection) | {"connections": connections}
+
+
+@final
+@dataclass
+class Overview:
+    """Describes one set of facts for any number of selections. A field is omitted if its facts cannot be seen."""
+
+    facts: Facts
+    shows_payloads: bool = False
+    shows_secrets: bool = False
+
+    def to_json(self, selection: Selection) -> dict[str, object]:
+        """Return the whole server in brief, and the selected stream in detail."""
+        streams, problems = self._streams_and_problems
+        listed = [each for each in streams if selection.find_stream.lower() in each.config.name.lower()]
+        found: dict[str, object] = {
+            "problems": [each.to_json() for each in problems[:LISTED_MAX]],
+            "problem_count": len(problems),
+            "placement": _describe_placement(streams),
+            "offline_streams": [each.config.name for each in streams if each.outage],
+            "streams": [_describe_stream(each) for each in listed[:LISTED_MAX]],
+            "stream_count": len(listed),
+            "selected": None,
+            "messages": [],
+        }
+        with suppress(UnseenError):
+            if (stream := self._find_stream(selection)) is not None:
+                found["selected"] = self._describe_selected_stream(stream, selection)
+                found["messages"] = self._list_messages(stream, selection)
+        return found
+
+    @cached_property
+    def _streams_and_problems(self) -> tuple[list[StreamFacts], list[Decision]]:
+        facts = self.facts
+        try:
+            return [
+                each for account in facts.jetstream_accounts() for each in facts.list_streams(account)
+            ], find_problems(facts)
+        except UnseenError:
+            return [], dedupe_and_add_fix_commands(facts, facts.server_conditions())
+
+    def _find_stream(self, selection: Selection) -> StreamFacts | None:
+        accounts = [
+            each for each in self.facts.jetstream_accounts() if selection.stream and selection.account in ("", each)
+        ]
+        return next(filter(None, (self.facts.stream(each, selection.stream) for each in accounts)), None)
+
+    def _describe_selected_stream(self, stream: StreamFacts, selection: Selection) -> dict[str, object]:
+        found = _describe_stream(stream, selection.find_item)
+        if stream.is_readable or self.facts.is_recorded:
+            found["config"] = self._describe_config(stream_config_json(stream.config, None))
+        with suppress(UnseenError):
+            # Only the name is known of a consumer whose server did not answer.
+            if (consumer := stream.consumers.get(selection.consumer)) and consumer.created:
+                found["consumer_config"] = self._describe_config(consumer_config_json(consumer.config, None))
+        with suppress(UnseenError):
+            if selection.seq and stream.is_readable:
+                found["message"] = self._describe_message(selection.seq, stream.get_message(selection.seq))
+        with suppress(UnseenError):
+            if stream.config.name.startswith("KV_") and stream.is_readable:
+                keys = [
+                    each
+                    for each in _subjects_by_kv_key(stream).items()
+                    if selection.find_item.lower() in each[0].lower()
+                ]
+                found["keys"] = [
+                    {"key": key, **self._describe_message(last.seq, last)}
+                    for key, subject in sorted(keys)[:MESSAGES_MAX]
+                    if (last := stream.find_last_on_subject(subject))
+                ]
+                found["key_count"] = len(keys)
+        return found
+
+    def _list_messages(self, stream: StreamFacts, selection: Selection) -> list[dict[str, object]]:
+        if selection.key:
+            return [self._describe_message(each.seq, each) for each in _list_revisions(stream, selection.key)]
+        last = stream.contents.last_seq
+        newest = min(selection.before - 1, last) if selection.before > 0 else last
+        seqs = range(newest, max(newest - MESSAGES_MAX, 0), -1)
+        return [self._describe_message(seq, stream.get_message(seq)) for seq in seqs]
+
+    def _describe_message(self, seq: int, message: MessageFacts | None) -> dict[str, object]:
+        if message is None:
+            return {"seq": seq, "removed": True}
+        pairs = [(printable(name), printable(value)) for name, value in headers.parse(message.headers)[:LISTED_MAX]]
+        return {
+            "seq": seq,
+            "subject": printable(message.subject),
+            "time": format_time(message.at),
+            "size": len(message.payload),
+            "headers": [[name, self._mask_secret(name, value)] for name, value in pairs],
+            **({"payload": printable(message.payload)} if self.shows_payloads else {}),
+        }
+
+    def _describe_config(self, encoded: str) -> object:
+        config = json.loads(encoded)
+        if "metadata" in config:
+            config["metadata"] = {name: self._mask_secret(name, value) for name, value in config["metadata"].items()}
+        return config
+
+    def _mask_secret(self, name: str, value: str) -> str:
+        is_secret = _SECRET_NAME.search(name) or _SECRET_VALUE.search(value)
+        return "(hidden)" if is_secret and not self.shows_secrets else value
+
+
+def _subjects_by_kv_key(bucket: StreamFacts) -> dict[str, bytes]:
+    """Return the subject of each key. A mirror keeps the bucket name of its origin in the subjects."""
+    return {printable(each.split(b".", 2)[-1]): each for each in bucket.message_counts_by_subject()}
+
+
+def _list_revisions(bucket: StreamFacts, key: str) -> list[MessageFacts]:
+    subject, found = _subjects_by_kv_key(bucket).get(key), list[MessageFacts]()
+    while subject and len(found) < _REVISIONS_MAX:
+        if (message := bucket.find_next_matching_message([subject], found[-1].seq + 1 if found else 1)) is None:
+            break
+        found.append(message)
+    return found[::-1]
+
+
+def _describe_placement(streams: list[StreamFacts]) -> list[dict[str, object]]:
+    held = Counter(name for each in streams for name in each.replicas.peers)
+    led = Counter(each.replicas.leader for each in streams if not each.outage)
+    offline = {name for each in streams for name in each.replicas.offline}
+    return [
+        {"name": name, "holds": held[name], "leads": led[name], "offline": name in offline} for name in sorted(held)
+    ]
+
+
+def _describe_stream(stream: StreamFacts, find_consumer: str = "") -> dict[str, object]:
+    config, contents, replicas = stream.config, stream.contents, stream.replicas
+    found: dict[str, object] = {"name": config.name, "account": stream.account, "subjects": config.subjects}
+    found |= {"retention": config.retention.value, "replicas": len(replicas.peers) or 1, "offline": bool(stream.outage)}
+    found |= {"leader": replicas.leader, "peers": replicas.peers, "offline_peers": replicas.offline}
+    if stream.is_readable:
+        found |= {"messages": contents.messages, "bytes": contents.size}
+        found |= {"first_seq": contents.first_seq, "last_seq": contents.last_seq}
+        with suppress(UnseenError):
+            consumers = [each for each in stream.consumers.values() if find_consumer.lower() in each.name.lower()]
+            found["consumers"] = [_describe_consumer(each) for each in consumers[:LISTED_MAX]]
+            found["consumer_count"] = len(consumers)
+    return found
+
+
+def _describe_consumer(consumer: ConsumerFacts) -> dict[str, object]:
+    return {
+        "name": consumer.name,
+        "kind": "push" if consumer.config.deliver_subject else "pull",
+        "offline": consumer.has_reader is None,
+        "num_pending": consumer.num_pending,
+        "num_ack_pending": consumer.num_ack_pending,
+        "num_redelivered": consumer.num_redelivered,
+    }
