@@ -7,7 +7,7 @@ CURRENT := .venv/.current
 # The version that CI tests comes first.
 PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3 python
 TESTS := $(BIN)/python -m pytest -n 2 --dist worksteal
-QUICK := tests/unit tests/properties tests/conform/test_in_process.py::test_every_vector_passes_in_process
+QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/conform/test_in_process.py::test_every_vector_passes_in_process
 # A failed test with real servers is rerun (tests/conftest.py). In CI, the sixth rerun fails the check.
 RERUNS := $(if $(CI),--max-suite-reruns=5)
 
@@ -70,7 +70,7 @@ notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current;
 	@$(BIN)/python -m tests.tools.notebooks $(if $(WRITE),--write)
 
 package-check: $(CURRENT) ## | build the package, install it into new environments and use it there
-	@$(BIN)/python -m pytest -v -m slow tests/package
+	@$(BIN)/python -m pytest -v -m slow tests/release/package
 
 readme-check: $(CURRENT) ## | run the README's commands in a fresh clone on a bare machine; SKIP="make test" omits one
 	@$(BIN)/python -m tests.tools.readme_commands $(if $(SKIP),--skip "$(SKIP)")

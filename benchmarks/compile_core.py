@@ -26,7 +26,10 @@ LINKED: Final = ("refjs/models", "refjs/conform/spec")
 """Folders that the package reaches by a link."""
 COPIED: Final = ("setup.py", "pyproject.toml", "LICENSE", "refjs", *LINKED, "sim", "benchmarks", "tests", "docs")
 BUILD_MARKER: Final = ".compiled"
-TESTED: Final = ("tests/unit", "tests/properties")
+TESTED: Final = tuple(
+    f"tests/{name}"
+    for name in ("cli", "control", "core", "explain", "oracle", "reference", "server", "support", "testing")
+)
 
 
 class CannotCompileError(Exception):

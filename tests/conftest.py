@@ -53,8 +53,10 @@ _REAL_SOCKETS: Final = (
     "tests/differential/",
     "tests/e2e/",
     "tests/interop/",
-    "tests/unit/server/",
-    "tests/unit/testing/",
+    "tests/server/",
+    "tests/testing/",
+    "tests/control/",
+    "tests/oracle/",
 )
 
 CORE_IS_COMPILED = not str(refjs.core.types.units.__file__).endswith(".py")

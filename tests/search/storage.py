@@ -9,8 +9,8 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, STREAMS
 from refjs.conform.traces.trace import Trace
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
-from tests.properties.storage.model.play import play, writes_of
-from tests.properties.storage.model.schedule import draw_schedule
+from tests.core.storage.model.play import play, writes_of
+from tests.core.storage.model.schedule import draw_schedule
 from tests.search.judge import Judge, Verdict
 
 _UNPLAYED: Final = (

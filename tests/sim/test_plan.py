@@ -28,8 +28,8 @@ from sim.plans.plan import BadPlanError, Plan, check, load_plan, parse_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
+from tests.core.types.saved_files import ways_to_save
 from tests.tools.tidy import ROOT
-from tests.unit.types.saved_files import ways_to_save
 
 BRIEF = "heal_ms: 1\nend_ms: 2\n"
 

@@ -1,7 +1,7 @@
-"""Records what a released version documents, so that ``tests/api/test_former_version.py`` can check later versions.
+"""Records what a released version documents, so that ``test_former_version.py`` can check later versions.
 
-``PYTHONPATH=CHECKOUT python tests/tools/documented.py CHECKOUT > tests/api/version_0_1.json`` writes the table of the
-version in ``CHECKOUT``: the Python of its README, docs and notebooks, the modules that they name, and its commands.
+``PYTHONPATH=CHECKOUT python tests/tools/documented.py CHECKOUT > tests/release/api/version_0_1.json`` writes the table
+of the version in ``CHECKOUT``: the Python of its README, docs and notebooks, its public modules, and its commands.
 """
 
 from __future__ import annotations

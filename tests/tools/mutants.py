@@ -54,22 +54,20 @@ CENTRAL: Final = (
 )
 """The modules for messages, consumers, Raft groups and files, which decide whether data is lost."""
 _VECTORS: Final = "conform/test_in_process.py::test_every_vector_passes_in_process"
+_PULL_MODEL: Final = "models/test_pull_small.py"
 NEAR: Final = {
-    "refjs.core.stream.": ("unit/stream", "properties/streams", "properties/test_stream_machine.py",
-                      "unit/replica/test_replica.py"),
-    "refjs.core.consumer.": ("unit/consumer", "properties/consumers", "properties/test_waiting.py",
-                        "properties/test_priority_order.py", "properties/test_replica_machine.py",
-                        "unit/replica/test_replica.py", "models/test_pull_small.py"),
-    "refjs.core.jetstream.": ("properties/consumers", "properties/test_pull_plan.py", "properties/test_pull_machine.py",
-                         "unit/consumer/test_pull_requests.py", "unit/jetstream/test_consumer_host.py",
-                         "unit/jetstream/test_consumer_lifecycle.py", "unit/jetstream/test_replay.py", _VECTORS,
-                         "models/test_pull_small.py"),
-    "refjs.core.raft.": ("unit/raft", "properties/raft", "properties/test_raft_safety.py"),
-    "refjs.core.storage.": ("unit/storage", "properties/storage", "properties/test_segments.py"),
+    "refjs.core.stream.": ("core/stream", "core/replica/test_replica.py"),
+    "refjs.core.consumer.": ("core/consumer", "core/replica/test_replica_machine.py", "core/replica/test_replica.py",
+                             _PULL_MODEL),
+    "refjs.core.jetstream.": ("core/consumer", "core/jetstream/test_pull_plan.py",
+                              "core/jetstream/test_pull_machine.py", "core/jetstream/test_consumer_host.py",
+                              "core/jetstream/test_consumer_lifecycle.py", "core/jetstream/test_replay.py", _VECTORS,
+                              _PULL_MODEL),
+    "refjs.core.raft.": ("core/raft",),
+    "refjs.core.storage.": ("core/storage",),
 }  # fmt: skip
 """The tests of each package, against which its mutants run first."""
-WIDE: Final = ("unit/stream", "unit/consumer", "unit/raft", "unit/storage", "unit/replica", "unit/jetstream",
-               "unit/cluster", "properties", "models/test_pull_small.py", _VECTORS)  # fmt: skip
+WIDE: Final = ("core", "reference", _PULL_MODEL, _VECTORS)
 """The tests against which the surviving mutants run next."""
 EQUIVALENT: Final = Path(__file__).with_name("equivalent_mutants.txt")
 _MARKS: Final = "not slow and not flaky and not peer"

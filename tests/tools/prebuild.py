@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.package.test_install import build_wheel, copy_repository
+from tests.release.package.test_install import build_wheel, copy_repository
 from tests.support import toolchains
 
 

@@ -4,7 +4,7 @@ Some test harnesses connect once, 100 ms after they start the server. Importing 
 than that, so this module reads only the listener addresses. ``ServerOptions.addresses`` remains the authority: if it
 gives other addresses, the early sockets are closed before they have served anything.
 
-Everything that this module imports delays the ports. ``tests/unit/server/test_lazy_imports.py`` lists what it must not
+Everything that this module imports delays the ports. ``tests/server/test_lazy_imports.py`` lists what it must not
 load.
 """
 

@@ -14,9 +14,9 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
+from tests.control.helpers import coroutine
 from tests.support.cluster_load import connect, create_stream
 from tests.support.waiting import until_async
-from tests.unit.testing.control.helpers import coroutine
 
 KINDS = [
     pytest.param(RefjsServer, id="refjs"),

@@ -25,12 +25,12 @@ from benchmarks.catch_up import Usage
 from refjs.core.storage.segment_names import NUMBER_MAX
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RefjsServer, ServerProcess
+from tests.control.helpers import coroutine
 from tests.e2e.cluster.test_health_checks import fetch_page
 from tests.e2e.cluster.test_upgrade import _api, _is_healthy, _lead
 from tests.support.cluster_load import STREAM, TIMEOUT, connect
 from tests.support.store_files import corrupt, files_with, overwrite, read_files
 from tests.support.waiting import until_async
-from tests.unit.testing.control.helpers import coroutine
 
 pytestmark = pytest.mark.slow
 

@@ -28,8 +28,8 @@ from refjs.core.storage.store_format import FORMAT, MARKERS
 from refjs.core.types.profile import DEFAULT
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
-from tests.stores import samples
-from tests.stores.samples import unpacked
+from tests.release.stores import samples
+from tests.release.stores.samples import unpacked
 from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all
 from tests.support.released_refjs import MixedCluster, check_out
 from tests.support.store_files import files_with, read_files

@@ -19,11 +19,11 @@ from nats.js.api import ConsumerConfig
 
 from refjs.core.account.claims.jwt import decode_base64url
 from refjs.testing.identities import user_key
+from tests.core.broker.test_callout import ISSUER, response, user_of
 from tests.e2e.test_operator_mode import Realm
 from tests.support.certificates import Authority
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected
 from tests.support.waiting import until_async
-from tests.unit.broker.test_callout import ISSUER, response, user_of
 
 HUB = """
 server_name: hub

@@ -3,7 +3,7 @@
 ``plan`` decides which messages and statuses the waiting pull requests receive, and ``ConsumerHost`` sends them.
 ``plan`` itself sends no messages and proposes no log entries. ``plan`` changes only the queue of pull requests and the
 delay state of a consumer with ``replay_policy="original"``. ``refjs.reference.pull`` is a simpler implementation of the
-pull rules, and ``tests/properties/test_pull_plan.py`` compares the two implementations.
+pull rules, and ``tests/core/jetstream/test_pull_plan.py`` compares the two implementations.
 
 - A paused consumer delivers no messages (CON-PAU-002).
 - Redeliveries come before new messages. ``max_ack_pending`` blocks only new messages (see ``delivery_order``).

@@ -1,0 +1,45 @@
+"""The driver of nats-py with one defect, which its argument names."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from pathlib import Path
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).parents[3] / "drivers" / "python"))
+import driver
+
+DEFECT, emit = sys.argv[1], driver.emit
+
+
+def emit_wrongly(event: str, data: Any = "", **fields: Any) -> None:  # noqa: ANN401
+    if event != "message" or data != (b"m2" if DEFECT == "skips" else b"m3"):
+        emit(event, data, **fields)
+    elif DEFECT in ("ends", "repeats", "invents"):
+        emit(*{"ends": ("end",), "repeats": (event, b"m1"), "invents": (event, b"<b>\x1b[2J")}[DEFECT])
+    elif DEFECT == "prints":
+        print("debug: got a message", flush=True)
+    elif DEFECT == "crashes":
+        print("OverflowError: too much", file=sys.stderr, flush=True)
+        os._exit(7)
+    elif DEFECT not in ("skips", "stalls"):
+        emit(event, data)
+
+
+class BrokenDriver(driver.Driver):
+    async def stop(self, **fields: object) -> None:
+        if DEFECT == "hangs":
+            await asyncio.Event().wait()
+        elif DEFECT == "spins":
+            await asyncio.gather(*(self.nc.request("$JS.API.INFO") for _ in range(100)))
+        elif DEFECT == "garbles":
+            await self.nc._send_command(b"PUB orders\r\n")
+            await self.nc.flush()
+        elif DEFECT != "leaks" or not self.nc.stats["reconnects"]:
+            await super().stop(**fields)
+
+
+driver.emit, driver.Driver = emit_wrongly, BrokenDriver
+asyncio.run(driver.main())

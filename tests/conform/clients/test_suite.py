@@ -1,0 +1,179 @@
+"""A working library passes, each kind of defect fails, and the reports say how to repeat a finding."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shlex
+import sys
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from refjs.cli.main import main
+from refjs.conform.clients import frames
+from refjs.conform.clients.driver import Event
+from refjs.conform.clients.judge import Application
+from refjs.conform.clients.record import FailedError, Harm, ReportedError
+from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
+from refjs.conform.clients.session import Limits
+from refjs.conform.clients.suite import Suite
+from tests.support.toolchains import LANGUAGES, build_driver
+
+ROOT = Path(__file__).parents[3]
+BROKEN = [sys.executable, str(Path(__file__).with_name("broken_driver.py"))]
+SHORT = Limits(recovery=4, operation=3, cleanup=0.5)
+DEFECTS = {
+    "skips": (Harm.LOSS, "got m3 without m2"),
+    "repeats": (Harm.DISORDER, "got m1 twice"),
+    "invents": (Harm.WRONG_RESULT, "had not asked"),
+    "stalls": (Harm.STALL, "m3 had not arrived"),
+    "ends": (Harm.SILENT_END, "ended before m3"),
+    "hangs": (Harm.HANG, "stop had neither succeeded nor failed"),
+    "spins": (Harm.BUSY_RETRY, "made 30 requests"),
+    "leaks": (Harm.LEAK, "still subscribes to orders"),
+    "garbles": (Harm.PROTOCOL, "sent `PUB orders`"),
+    "prints": (Harm.DRIVER, "write logs to standard error"),
+    "crashes": (Harm.DRIVER, "exited with code 7: OverflowError: too much"),
+}
+
+
+@pytest.fixture(autouse=True)
+def _keep_signal_handlers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+
+
+def conform(*words: object) -> int:
+    return main(["conform", "client", *map(str, words)])
+
+
+def test_list_has_one_line_for_each_scenario_and_uses_every_fault(capsys: pytest.CaptureFixture[str]) -> None:
+    """The manual describes every operation and every harm."""
+    assert conform("--list") == 0
+    names = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
+    assert len(set(names)) == len(names) >= 60
+    assert {name.partition("/")[2] for name in names} == read_faults().keys()
+    page = (ROOT / "docs/test-an-implementation/clients.md").read_text()
+    operations = {step.op for each in read_workloads().values() for step in each.steps if step.op}
+    assert [each for each in (*operations, *Harm) if f"`{each}`" not in page] == []
+    assert {harm for harm, _ in DEFECTS.values()} == set(Harm)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("defect", DEFECTS)
+def test_defect_fails_with_its_own_harm(defect: str) -> None:
+    """Another scenario of the same run is not affected."""
+    scenarios = select_scenarios(["subscribe/disconnect", "connect/none"])
+    failed, other = Suite([*BROKEN, defect], 2, limits=SHORT).run_scenarios(scenarios)
+    assert (failed.harm, other.verdict) == (DEFECTS[defect][0], "passed")
+    assert DEFECTS[defect][1] in failed.reason
+
+
+@pytest.mark.long
+def test_nats_py_passes_the_quick_scenarios() -> None:
+    """They have every kind of step and of effect."""
+    quick = [
+        "request",
+        "drain/none",
+        "close/closed*",
+        "buffer/closed*",
+        "subscribe/[ls][atp]*",
+        "publish/[orl][ve][eas]*",
+    ]
+    quick += ["fetch/deleted*", "push-large/*reply", "kv-keys/none", "kv-update/con*", "object-put/none"]
+    assert conform("--driver", shlex.join(build_driver("python")), *(f"--scenario={each}" for each in quick)) == 0
+
+
+@pytest.mark.long
+def test_failure_of_combined_faults_is_shrunk_to_its_cause() -> None:
+    """The driver leaks only after a reconnect."""
+    scenarios = select_scenarios(["subscribe/split-frames+disconnect"])
+    (outcome,) = Suite([*BROKEN, "leaks"], 3, limits=SHORT).run_scenarios(scenarios, shrinks=True)
+    assert (outcome.scenario.name, outcome.harm) == ("subscribe/disconnect", Harm.LEAK)
+
+
+def test_random_scenarios_follow_the_seed_and_can_be_selected_by_name() -> None:
+    """A finding's command can therefore repeat any of them."""
+    first, again, other = (list(random_multi_fault_scenarios(select_scenarios([]), seed, 50)) for seed in (1, 1, 2))
+    assert first == again != other
+    assert [select_scenarios([each.name])[0] for each in first] == first
+
+
+@pytest.mark.long
+def test_reports_show_the_finding_and_a_baseline_excuses_it(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The driver's text stays text in the terminal and on the page."""
+    options = ["--driver", shlex.join([*BROKEN, "invents"]), "--scenario", "subscribe/none"]
+    files = {name: tmp_path / name for name in ("json", "junit", "html", "markdown", "write-baseline")}
+
+    assert conform(*options, *(f"--{name}={path}" for name, path in files.items())) == 1
+
+    (finding,) = json.loads(files["json"].read_text())["scenarios"]
+    assert any("client SUB orders" in line for line in finding["transcript"])
+    assert ET.parse(files["junit"]).find(".//failure").get("type") == "wrong result"
+    assert "`&lt;b&gt;" in files["html"].read_text()
+    assert "0 of 1 applicable scenarios" in files["markdown"].read_text()
+    assert "\x1b" not in capsys.readouterr().out
+    assert main([*shlex.split(finding["command"])[1:], "--baseline", str(files["write-baseline"])]) == 0
+
+
+@pytest.mark.parametrize(("kind", "result"), [("error", ReportedError), ("notice", FailedError)])
+def test_only_the_operations_own_error_excuses_its_end(
+    kind: str, result: type[Exception], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The connection's error handler does not tell a watcher's reader that updates are missing."""
+    application = Application([], is_exact=True)
+    application.expected.append("m1")
+    application.record_fault_start(is_permanent=False)
+    with monkeypatch.context() as earlier:
+        earlier.setattr("time.monotonic", lambda: -10.0)
+        application.record_and_check_event(Event(kind, "unavailable"))
+        application.record_and_check_event(Event("end"))
+    with pytest.raises(result):
+        application.has_all_messages()
+
+
+@given(
+    st.lists(st.sampled_from([b"PUB", b"hpub", b" ", b"a", b"3", b"9" * 5000, b"\r\n", b"\n", b"\xff"]), max_size=20)
+)
+def test_frames_are_a_prefix_of_any_input(parts: list[bytes]) -> None:
+    """Only the end of the input or a line that is too long stops the reader."""
+
+    async def read_all() -> bytes:
+        reader, read = asyncio.StreamReader(), b""
+        reader.feed_data(b"".join(parts))
+        reader.feed_eof()
+        try:
+            while True:
+                read += await frames.read_frame(reader)
+        except (EOFError, asyncio.LimitOverrunError):
+            return read
+
+    assert b"".join(parts).startswith(asyncio.run(read_all()))
+
+
+@pytest.mark.parametrize(
+    ("words", "sentence"),
+    [
+        ([], "Pass --driver"),
+        (["--driver", "no-such-driver"], "Cannot start the driver no-such-driver"),
+        (["--driver", "false"], "The driver exited with code 1."),
+        (["--driver", "sh -c 'echo hello'"], "The driver printed `hello`, which is not an event"),
+        (["--driver", "true", "--scenario", "consume/luck"], "No scenario matches 'consume/luck'"),
+        (["--driver", "true", "--jobs", "0"], "--jobs must be from 1"),
+    ],
+)
+def test_bad_input_gets_one_sentence(words: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """A driver that cannot even greet is not started for every scenario."""
+    assert conform(*words) == 2
+    assert sentence in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_official_client_fails_only_the_scenarios_of_its_baseline(language: str) -> None:
+    """The page of results is generated from the same baselines."""
+    baseline = ROOT / "drivers" / language / "baseline.json"
+    assert conform("--driver", shlex.join(build_driver(language)), "--baseline", baseline) == 0

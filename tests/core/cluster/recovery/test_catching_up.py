@@ -1,0 +1,142 @@
+"""A follower fetches a snapshot in parts, and only what it has missed (docs/decisions/0035)."""
+
+from __future__ import annotations
+
+import tracemalloc
+from typing import Final
+
+import pytest
+
+from refjs.core.cluster.events import PeerFound
+from refjs.core.cluster.messages import GroupMessage, PeerMessage, ReplicaNote
+from refjs.core.cluster.replica_work import IN_PARTS, Topic
+from refjs.core.raft.messages import InstallSnapshot
+from refjs.core.types.capability import ALL_CAPABILITIES, Capability
+from refjs.core.types.units import MILLISECOND, SECOND, ServerId
+from tests.core.cluster.recovery.test_write_once import STREAM, assert_whole, body, burst, filled, stored
+from tests.support.cluster_net import Client, ClusterNet, cluster
+
+MIB: Final = 1 << 20
+
+
+def stop_follower(net: ClusterNet) -> str:
+    """Stop a follower that the test's client is not connected to."""
+    name = next(each for each in net.followers(STREAM) if each != "n1")
+    net.kill(name)
+    net.elect()
+    net.sent.clear()
+    return name
+
+
+def parts_sent(net: ClusterNet) -> list[bytes]:
+    return [each.body for _, _, each in net.sent if isinstance(each, ReplicaNote) and each.topic == Topic.PART]
+
+
+def erase(client: Client, seq: int) -> None:
+    assert client.api("STREAM.MSG.DELETE.S", {"seq": seq})["success"]
+
+
+@pytest.mark.req("CLU-REC-001", "STR-MDEL-001")
+def test_a_follower_that_missed_a_secure_delete_receives_only_the_new_messages() -> None:
+    """It also erases its own copy of the message."""
+    net, client = filled()
+    net.run(2 * SECOND)
+    late = stop_follower(net)
+    burst(client, 201, 210)
+    erase(client, 7)
+    net.start(late)
+    net.run(15 * SECOND)
+    sent = b"".join(parts_sent(net))
+    assert [seq for seq in range(1, 211) if body(seq) in sent] == list(range(201, 211))
+    assert body(7) not in stored(net, late)
+    assert_whole(net, set(range(1, 211)) - {7})
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_a_download_that_secure_deletes_interrupt_keeps_its_progress() -> None:
+    """Each secure delete ends the leader's snapshot, but no message is sent twice or stays on the follower's disk."""
+    net, client = filled(1_200)
+    late = stop_follower(net)
+    erase(client, 1)
+    net.wipe_disk(late)
+    net.start(late)
+    for seq in (2, 3):
+        count = len(parts_sent(net))
+        assert net.run_until(lambda count=count: any(len(each) > 1_000 for each in parts_sent(net)[count:]))
+        erase(client, seq)
+    net.run(15 * SECOND)
+    assert_whole(net, set(range(4, 1_201)))
+    assert b"".join(parts_sent(net)).count(body(10)) == 1
+    assert body(2) not in stored(net, late)
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_lost_snapshot_chunk_is_requested_again() -> None:
+    """The follower catches up although every third note is lost."""
+    net, client = filled(600)
+    late, count = stop_follower(net), [0]
+
+    def loses(_source: str, _target: str, message: PeerMessage) -> bool:
+        count[0] += isinstance(message, ReplicaNote)
+        return isinstance(message, ReplicaNote) and count[0] % 3 == 0
+
+    erase(client, 1)
+    net.loses = loses
+    net.wipe_disk(late)
+    net.start(late)
+    net.run(30 * SECOND)
+    assert_whole(net, set(range(2, 601)))
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_a_stopped_follower_does_not_keep_purged_messages_on_the_leader() -> None:
+    """The leader takes no snapshot, and keeps no files for one, until the follower asks."""
+    net, client = filled()
+    stop_follower(net)
+    erase(client, 1)
+    net.run(30 * SECOND)
+    assert not net.find_raft_groups(STREAM)[net.leader(STREAM)].work.sources
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_a_follower_of_0_3_0_receives_a_snapshot_with_all_messages() -> None:
+    """The leader sends nothing that such a server cannot read."""
+    net, client = filled()
+    late = stop_follower(net)
+    erase(client, 1)
+    net.run(3 * SECOND)
+    net.step(net.leader(STREAM), PeerFound(ServerId(late), ALL_CAPABILITIES - {Capability.REPLICA_NOTES}))
+    net.sent.clear()
+    net.start(late)
+    net.run(25 * SECOND)
+    assert_whole(net, set(range(2, 201)))
+    sent = [each.message for _, _, each in net.sent if isinstance(each, GroupMessage)]
+    assert not [each for each in sent if isinstance(each, InstallSnapshot) and each.snapshot.data == IN_PARTS]
+    assert not parts_sent(net)
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_catching_up_with_a_large_stream_needs_little_memory() -> None:
+    """Apart from the follower's disk, the three servers together allocate less than a third of the stream's size."""
+    net = cluster()
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
+    late = stop_follower(net)
+    for number in range(192):
+        client.store("s", bytes([number]) * (MIB // 4))
+    erase(client, 1)
+    net.wipe_disk(late)
+    net.start(late)
+    disk, peak = net.disks[late], 0
+    tracemalloc.start()
+    try:
+        while len(net.find_raft_groups(STREAM)) < 3 or net.find_raft_groups(STREAM)[late].raft.state.applied < 192:
+            tracemalloc.reset_peak()
+            net.sent.clear()
+            net.run(5 * MILLISECOND)
+            peak = max(peak, tracemalloc.get_traced_memory()[1] - sum(map(len, disk._files.values())))
+    finally:
+        tracemalloc.stop()
+    assert peak < 16 * MIB
+    net.run(2 * SECOND)
+    assert len(set(net.digests("S"))) == 1
