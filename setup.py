@@ -1,10 +1,12 @@
-"""Build refjs, with a compiled core if a C compiler is available.
+"""Build refjs as plain Python, or with a compiled core if ``REFJS_CORE=compiled`` is set.
 
-The interpreted core behaves the same, but more slowly.  ``REFJS_CORE=compiled`` or ``REFJS_CORE=python`` selects one
-of the two.  mypyc compiles the modules that ``[tool.refjs.core]`` in ``pyproject.toml`` lists.  The sources are
-always installed, for readers and type checkers.  An editable installation is never compiled, so that edits take effect.
+The interpreted core behaves the same, but more slowly.  mypyc compiles the modules that ``[tool.refjs.core]`` in
+``pyproject.toml`` lists.  The sources are always installed, for readers and type checkers.  An editable installation is
+never compiled, so that edits take effect.
 
-A rebuild compiles only the files whose generated C code has changed.
+A compiled core is kept in ``build/core``.  Later builds of the same sources reuse it, unless ``REFJS_CORE=python`` is
+set.  Otherwise ``pip install ".[sim]"``, which adds an extra, would replace a compiled core with the interpreted one.
+After a change, a rebuild compiles only the files whose generated C code has changed.
 """
 
 from __future__ import annotations
@@ -14,11 +16,13 @@ import platform
 import shlex
 import shutil
 import subprocess
+import sys
 import sysconfig
 import tempfile
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
+from hashlib import sha256
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, final
@@ -30,10 +34,14 @@ from setuptools.command.build_py import build_py
 ROOT: Final = Path(__file__).resolve().parent
 CORE: Final = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["refjs"]["core"]
 TRANSLATED: Final = Path("build/mypyc")
+KEPT: Final = Path("build/core")
 TRANSLATOR: Final = ["mypy[mypyc]>=2.4,<2.5", "msgspec", "simpy"]  # mypyc needs the last two's types
+_MYPYC_FILES: Final = ("benchmarks/mypyc.ini", "benchmarks/reuse.py")
 WANTED: Final = os.environ.get("REFJS_CORE", "")
 OPT_LEVEL: Final = os.environ.get("MYPYC_OPT_LEVEL", "1")
 """The C compiler's optimisation level.  Level 1 runs as fast as level 2, and builds in a fifth less time."""
+_FILES_PER_UNIT: Final = 20
+"""The number of C files that an unoptimised build compiles as one."""
 
 LINKED: Final = {"refjs.models": "models", "refjs.conform.spec": "docs/spec"}
 """The packages that are symbolic links in a clone, and the folders that they point to."""
@@ -79,13 +87,17 @@ def compiler() -> list[str]:
     return shlex.split(os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc"))
 
 
-def missing() -> str:
-    """Return the reason why the core cannot be compiled here, or an empty string if it can."""
+def find_obstacle() -> str:
+    """Return the reason why ``REFJS_CORE`` cannot be obeyed here, or an empty string if it can."""
+    if WANTED not in ("", "python", "compiled"):
+        return f"REFJS_CORE must be compiled or python, not {WANTED!r}"
+    if not must_compile():
+        return ""
     program = compiler()[0]
     if shutil.which(program) is None:
-        return f"there was no C compiler ({program}) when refjs was installed (on Debian: apt install gcc)"
+        return f"REFJS_CORE=compiled needs the C compiler {program} (on Debian: apt install gcc)"
     if not Path(sysconfig.get_path("include"), "Python.h").is_file():
-        return "the Python headers were missing when refjs was installed (on Debian: apt install python3-dev)"
+        return "REFJS_CORE=compiled needs the headers of Python (on Debian: apt install python3-dev)"
     return ""
 
 
@@ -112,9 +124,31 @@ def layout() -> tuple[list[str], dict[str, str]]:
     return sorted(packages), unlinked
 
 
-def wants_core() -> bool:
-    """Return whether to compile the core."""
-    return WANTED != "python" and (WANTED == "compiled" or not missing())
+@cache
+def kept_core() -> Path:
+    """Return the folder for the core that is compiled from the current sources, for this Python and these flags."""
+    settings = [sys.version, sysconfig.get_config_var("EXT_SUFFIX"), OPT_LEVEL, os.environ.get("CFLAGS"), CORE]
+    digest = sha256(repr(settings).encode())
+    # mypyc builds constants and types of interpreted modules into the core, so every source file counts.
+    sources = [path for folder in ("refjs", "sim", "models") for path in sorted(Path(folder).rglob("*.py"))]
+    for path in [*sources, *map(Path, ("setup.py", *_MYPYC_FILES))]:
+        digest.update(path.as_posix().encode() + b"\0" + path.read_bytes())
+    return KEPT / digest.hexdigest()[:32]
+
+
+def has_kept_core() -> bool:
+    """Return whether an earlier build has compiled the current sources."""
+    return KEPT.is_dir() and kept_core().is_dir()
+
+
+def includes_core() -> bool:
+    """Return whether the package gets a compiled core."""
+    return WANTED == "compiled" or (not WANTED and has_kept_core())
+
+
+def must_compile() -> bool:
+    """Return whether this build runs mypyc and the C compiler."""
+    return WANTED == "compiled" and not has_kept_core()
 
 
 def core_modules() -> list[str]:
@@ -157,7 +191,29 @@ def extensions() -> list[Extension]:
             extension.extra_compile_args += ["-include", str(header)]
             # mypyc omits the helper files of modules that it took from its cache.
             extension.sources = sorted({*map(str, extension.sources), *helpers}, key=_link_order)
+            if OPT_LEVEL == "0":
+                _join_modules(extension)
     return [extension for extension in made if isinstance(extension, Extension)]
+
+
+def _join_modules(extension: Extension) -> None:
+    """Replace the C files of the modules with a few files that include them.
+
+    Each file starts with megabytes of headers.  Without optimisation, parsing those takes most of the compiler's time.
+    """
+    modules = [Path(source) for source in extension.sources if "___" in Path(source).name]
+    extension.sources = [source for source in extension.sources if Path(source) not in modules]
+    for start in range(0, len(modules), _FILES_PER_UNIT):
+        members = modules[start : start + _FILES_PER_UNIT]
+        unit = TRANSLATED / f"{extension.name}.{start}.c"
+        text = "".join(f'#include "{path.resolve()}" /* {path.stat().st_mtime_ns} */\n' for path in members)
+        _write_if_changed(unit, text)  # The times make the text change if a member has changed.
+        extension.sources.append(str(unit))
+
+
+def _write_if_changed(path: Path, text: str) -> None:
+    if not path.exists() or path.read_text(encoding="utf-8") != text:
+        path.write_text(text, encoding="utf-8")
 
 
 def _link_order(source: str | os.PathLike[str]) -> tuple[bool, str]:
@@ -183,8 +239,7 @@ def _write_header(modules: list[str]) -> Path:
     names = [module.removesuffix(".py").replace("/", "___") for module in modules]
     text = _FREED_AT_ONCE + "".join([_ONCE.replace("MODULE", name) for name in names])
     header = TRANSLATED / "first.h"
-    if not header.exists() or header.read_text() != text:
-        header.write_text(text)
+    _write_if_changed(header, text)
     return header
 
 
@@ -197,8 +252,8 @@ class Everything(Distribution):
     """The distribution, which is platform-specific if the core is compiled."""
 
     def has_ext_modules(self) -> bool:
-        """Return whether to compile the core."""
-        return wants_core()
+        """Return whether the package gets a compiled core."""
+        return includes_core()
 
 
 @final
@@ -206,20 +261,32 @@ class BuildCore(build_ext):
     """Compiles the changed files in parallel, one per processor."""
 
     def run(self) -> None:
-        """Compile the core, unless this is an editable installation."""
+        """Add the compiled core to the package, unless this is an editable installation."""
         if self.editable_mode:
             return
-        try:
-            self.distribution.ext_modules = [*extensions()]
-            vars(self)["swig_opts"] = None  # as before the first time
-            self.finalize_options()
-            self._forget_others()
-            super().run()
-        except (Exception, SystemExit) as error:  # mypycify exits
-            if WANTED == "compiled":
-                raise
-            self.warn(f"the compiler failed, so the interpreted core is installed: {error}")
-            _explain(self.build_lib, "the compiler failed when refjs was installed (pip install -v shows its output)")
+        if self.inplace:
+            self._compile_core()
+        elif has_kept_core():
+            shutil.copytree(kept_core(), self.build_lib, dirs_exist_ok=True)
+        else:
+            self._compile_core()
+            self._keep_core()
+
+    def _compile_core(self) -> None:
+        self.distribution.ext_modules = [*extensions()]
+        vars(self)["swig_opts"] = None  # as before the first time
+        self.finalize_options()
+        self._forget_others()
+        super().run()
+
+    def _keep_core(self) -> None:
+        """Copy the libraries to ``kept_core()``, in place of any older core.  It appears only when complete."""
+        shutil.rmtree(KEPT, ignore_errors=True)
+        for extension in self.extensions:
+            copy = KEPT / "incomplete" / self.get_ext_filename(extension.name)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(self.get_ext_fullpath(extension.name), copy)
+        (KEPT / "incomplete").rename(kept_core())
 
     def _forget_others(self) -> None:
         """After an in-place build, remove the libraries of modules that are no longer compiled."""
@@ -253,11 +320,6 @@ class BuildCore(build_ext):
         return str(made)
 
 
-def _explain(build_lib: str, reason: str) -> None:
-    """Record in the package why the core is not compiled.  ``refjs --version`` prints the reason."""
-    Path(build_lib, "refjs", "interpreted.txt").write_text(reason, encoding="utf-8")
-
-
 @final
 class BuildClean(build_py):
     """Copies the packages into an empty folder.
@@ -271,21 +333,21 @@ class BuildClean(build_py):
         if not self.editable_mode:
             shutil.rmtree(self.build_lib, ignore_errors=True)
         super().run()
-        if not self.editable_mode and not wants_core():
-            _explain(self.build_lib, missing() or "REFJS_CORE asked for that when refjs was installed")
 
     def get_source_files(self) -> list[str]:
         """Return the files of a source distribution, including those needed to compile it."""
         sources: list[str] = super().get_source_files()  # type: ignore[no-untyped-call]
-        return [*sources, "benchmarks/mypyc.ini", "benchmarks/reuse.py"]
+        return [*sources, *_MYPYC_FILES]
 
 
 if __name__ == "__main__":
+    if obstacle := find_obstacle():
+        sys.exit(f"refjs: {obstacle}")
     names, folders = layout()
     setup(
         packages=names,
         package_dir=folders,
         distclass=Everything,
         cmdclass={"build_py": BuildClean, "build_ext": BuildCore},
-        setup_requires=TRANSLATOR if wants_core() and find_spec("mypyc") is None else [],
+        setup_requires=TRANSLATOR if must_compile() and find_spec("mypyc") is None else [],
     )

@@ -17,9 +17,12 @@ import sys
 from typing import Final, NamedTuple
 
 import refjs
-from refjs.support.core_build import COMPILED, CORE, reason_core_not_compiled
+from refjs.support.core_build import COMPILED, CORE
 
 _CLONE: Final = os.path.dirname(os.path.dirname(refjs.__file__))  # noqa: PTH120 - importing pathlib slows startup
+_HOW_TO_COMPILE: Final = (
+    'for a faster one, run REFJS_CORE=compiled pip install ".[server]" in a clone of the repository'
+)
 OK: Final = 0
 WRONG_USAGE: Final = 2
 _INTERRUPTED: Final = 130
@@ -101,7 +104,7 @@ def _dispatch_command(arguments: list[str]) -> int:
     name, rest = arguments[0], arguments[1:]
     if name in ("--version", "-v"):
         release = importlib.import_module("refjs.core.types.profile").DEFAULT.release
-        core = CORE if COMPILED else ": ".join(filter(None, (CORE, reason_core_not_compiled())))
+        core = CORE if COMPILED else f"{CORE}: {_HOW_TO_COMPILE}"
         sys.stdout.write(f"refjs {refjs.__version__} (behaves as nats-server v{release})\ncore {core}\n")
         return OK
     if name not in COMMANDS:
