@@ -41,6 +41,11 @@ def test_core_has_no_floats_impurity_or_uncompilable_code(rule: Rule) -> None:
     assert broken(rule, CORE) == ""
 
 
+def test_nothing_is_multiplied_by_a_boolean() -> None:
+    """Optional texts, items and amounts are written with ``if``."""
+    assert broken(tidy.boolean_multiplication, [*SHIPPED, *sources("benchmarks")]) == ""
+
+
 def test_nothing_outside_inherits_from_the_core() -> None:
     """No interpreted class has a base that may be compiled."""
     assert broken(tidy.heirs, [source for source in ALL if not source.is_core]) == ""
@@ -95,6 +100,15 @@ SAMPLES: Final = [
     (tidy.size, "\n" * 801, "801 lines"),
     (tidy.module_docstring, "x = 1\n", "says nothing"),
     (tidy.test_docstring, "def test_it() -> None:\n    pass\n", "does not state"),
+    (tidy.boolean_multiplication, "x = 's' * (n > 1)", "by a boolean"),
+    (tidy.boolean_multiplication, "x = (not a) * [b]", "by a boolean"),
+    (tidy.boolean_multiplication, "x = [a] * bool(b)", "by a boolean"),
+    (tidy.boolean_multiplication, "x = [a] * isinstance(b, C)", "by a boolean"),
+    (tidy.boolean_multiplication, "x = [a] * any(b)", "by a boolean"),
+    (tidy.boolean_multiplication, "x = [a] * all(b)", "by a boolean"),
+    (tidy.boolean_multiplication, "x = [a] * (b and c > 0)", "by a boolean"),
+    (tidy.boolean_multiplication, "x = a * self._is_open", "by a boolean"),
+    (tidy.boolean_multiplication, "x *= has_limit()", "by a boolean"),
     (tidy.floats, "x = 1.5", "a float"),
     (tidy.floats, "def f(x: float) -> None: ...", "a float"),
     (tidy.floats, "x = a / b", "true division"),
@@ -141,6 +155,12 @@ def test_lint_rules_accept_good_code() -> None:
     )
     rules: list[Rule] = [tidy.size, tidy.module_docstring, tidy.floats, tidy.impurity, tidy.hostility]
     assert [broken(rule, [good]) for rule in [*rules, Contracts([good]).missing]] == [""] * 6
+
+
+def test_multiplication_by_a_number_is_accepted() -> None:
+    """A number with a default, a conditional number and a name such as ``issued`` are not taken for booleans."""
+    good = Source("refjs/sample.py", "x = n * (a or 1) * (2 if a > b else 3) * issued * len(has_room)")
+    assert broken(tidy.boolean_multiplication, [good]) == ""
 
 
 def test_lint_rules_see_every_core_package() -> None:

@@ -139,6 +139,30 @@ def test_docstring(source: Source) -> Iterator[str]:
             yield source.complaint(function, f"{function.name} does not state its property")
 
 
+def boolean_multiplication(source: Source) -> Iterator[str]:
+    """Complain about ``value * condition``, which hides a branch in arithmetic."""
+    for node in source.nodes:
+        match node:
+            case ast.BinOp(left, ast.Mult(), right) | ast.AugAssign(left, ast.Mult(), right):
+                if _is_boolean(left) or _is_boolean(right):
+                    yield source.complaint(node, "a multiplication by a boolean: use `if`")
+            case _:
+                pass
+
+
+def _is_boolean(node: ast.expr) -> bool:
+    """Return whether the syntax alone shows that ``node`` is a boolean."""
+    match node:
+        case ast.Compare() | ast.UnaryOp(op=ast.Not()):
+            return True
+        case ast.BoolOp():  # `count or 1` is a number
+            return any(_is_boolean(value) for value in node.values)
+        case ast.Call(func=ast.Name(id="bool" | "isinstance" | "any" | "all")):
+            return True
+        case _:
+            return _name(node).lstrip("_").startswith(("is_", "has_"))
+
+
 # --- the public API of refjs, sim and models ---------------------------------------------------------------------
 
 
