@@ -8,7 +8,6 @@ description says otherwise.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from importlib import import_module
 from typing import Final, Literal, TypeAlias
 
 from refjs.reference.subjects import matches
@@ -212,12 +211,3 @@ class ConsumerConfig:
     def waiting_limit(self) -> int:
         """Return the maximum number of waiting pull requests."""
         return self.max_waiting if self.max_waiting > 0 else 512
-
-
-def __getattr__(name: str) -> object:
-    """Return a validation function, for programs that import it from here as in release 0.3."""
-    if name in ("check_stream", "check_stream_update", "seal"):
-        return getattr(import_module("refjs.reference.stream_validation"), name)
-    if name in ("check_consumer", "check_consumer_update"):
-        return getattr(import_module("refjs.reference.consumer_validation"), name)
-    raise AttributeError(name)
