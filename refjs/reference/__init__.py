@@ -99,7 +99,7 @@ __all__ = [
 vars(config).update(
     check_stream=stream_validation.check_stream,
     check_stream_update=stream_validation.check_stream_update,
-    seal=stream_validation.seal,
+    seal=stream_validation.with_sealed_settings,
     check_consumer=consumer_validation.check_consumer,
     check_consumer_update=consumer_validation.check_consumer_update,
 )
