@@ -26,6 +26,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 import msgspec
 
+from refjs.support.former_names import find_current_name
 from sim.bad_input import BadInputError
 from sim.plans.actions import Action
 
@@ -183,6 +184,7 @@ def load_patch_mutants(path: Path = CATALOGUE) -> list[Mutant]:
 def mutant_from_patch(patch: Patch, name: str = "patch", source: Source | None = None) -> Mutant:
     """Locate a patch in its module and return the mutant. ``name`` is used if the patch has no name."""
     name = patch.name or name
+    patch = msgspec.structs.replace(patch, module=find_current_name(patch.module))
     if [patch.faulty is not None, *map(bool, (patch.insert, patch.append, patch.switch))].count(True) != 1:
         raise BadInputError("a patch needs exactly one of `faulty`, `insert`, `append` and `switch`")
     if patch.switch:
