@@ -76,14 +76,16 @@ def test_the_examples_run_on_nats_server(title: str) -> None:
 @pytest.mark.parametrize("title", WITH_EXAMPLES)
 def test_each_topic_names_its_rules_and_functions(title: str) -> None:
     """Each topic lists rules, a function of the reference and a function of the core."""
-    for start in (f"Rules: {_RULE}", r"Reference: `refjs\.reference\.", r"Core: `refjs\.(?!reference)"):
+    for start in (f"Rules: {_RULE}", r"Reference: \S+\(\.\./refjs/reference/", r"Core: \S+\(\.\./refjs/core/"):
         assert re.search(f"^- {start}", SECTIONS[title], re.MULTILINE), start
 
 
 def test_the_named_functions_exist() -> None:
-    """Every dotted name on the page is a function."""
-    names = re.findall(r"`(refjs\.[\w.]+)`", PAGE)
-    assert names
+    """Each link from a dotted name to a source file names a function of that file."""
+    links = re.findall(r"\[`(\w+\.[\w.]+)`\]\(\.\./(refjs/[\w/]+)\.py\)", PAGE)
+    # The name starts with a class or with the module.
+    names = [f"{path.replace('/', '.')}:{name.removeprefix(f'{Path(path).name}.')}" for name, path in links]
+    assert len(names) >= 2 * len(WITH_EXAMPLES)
     assert [name for name in names if not callable(pkgutil.resolve_name(name))] == []
 
 

@@ -25,6 +25,9 @@ from typing import Any, Final
 
 MEANT: Final = {"URL": "nats://127.0.0.1:4222", "$cluster": "", "&": ""}
 """Placeholders in documented command lines, and their replacements."""
+API_PAGE: Final = "docs/reference/python-api.md"
+"""The only page that makes a name public. Up to version 0.4.0, every page did."""
+DOTTED_NAME: Final = r"`((?:refjs|sim|models)\.[\w.]*\w)[`(]"
 
 
 # --- commands of the version that is on the path -----------------------------------------------------------------
@@ -81,7 +84,7 @@ def accepts(line: str) -> bool:
 # --- pages -------------------------------------------------------------------------------------------------------
 
 
-def _pages(root: Path) -> Iterator[tuple[str, str]]:
+def read_pages(root: Path) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of the README, of every page, and of every notebook's Markdown cells."""
     manual = [path for path in (root / "docs").rglob("*.md") if path.parent.name not in {"spec", "decisions"}]
     for path in (root / "README.md", *sorted(manual)):
@@ -97,7 +100,7 @@ def _cells(path: Path, kind: str) -> list[str]:
 def programs(root: Path) -> dict[str, str]:
     """Return the Python of each page that has some, and of each notebook."""
     found = {}
-    for name, text in _pages(root):
+    for name, text in read_pages(root):
         blocks = [dedent(block) for block in re.findall(r"```python\n(.*?)```", text, re.DOTALL)]
         if name.startswith("notebooks/"):
             blocks = [re.sub(r"^%.*\n", "", cell, flags=re.MULTILINE) for cell in _cells(root / name, "code")]
@@ -106,9 +109,14 @@ def programs(root: Path) -> dict[str, str]:
     return found
 
 
-def _named(root: Path, pattern: str, holds: Callable[[str], bool]) -> list[str]:
-    """Return the matches of ``pattern`` on any page for which ``holds`` is true in this version. The rest is prose."""
-    found = {match.strip() for _, text in _pages(root) for match in re.findall(pattern, text)}
+def _named(root: Path, pattern: str, holds: Callable[[str], bool], page: str = "") -> list[str]:
+    """Return the matches of ``pattern`` for which ``holds`` is true in this version. The rest is prose.
+
+    Every page is searched, unless ``page`` names one.
+    """
+    found = {
+        match.strip() for name, text in read_pages(root) if page in ("", name) for match in re.findall(pattern, text)
+    }
     return sorted(each for each in found if holds(each))
 
 
@@ -128,7 +136,7 @@ def table(root: Path) -> dict[str, Any]:
     return {
         "commands": _named(root, r"(?m)(?:^\s*|[`/$]\s?)(refjs [a-z-][^`#>\n]*)(?=[`#>\n])", accepts),
         "flags": flags(),
-        "modules": _named(root, r"`((?:refjs|sim|models)\.[\w.]*\w)`", is_there),
+        "modules": _named(root, DOTTED_NAME, is_there, API_PAGE),
         "programs": programs(root),
         "run as modules": _named(root, r"python -m ((?:benchmarks|models|sim)[\w.]*)", is_there),
         "targets": _named(root, r"`?make ([a-z-]+)`", lambda target: f"\n{target}:" in (root / "Makefile").read_text()),

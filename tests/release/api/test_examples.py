@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import pytest
 
 from tests.support.manual import sections
-from tests.tools.documented import programs
+from tests.tools.documented import API_PAGE, DOTTED_NAME, programs, read_pages
 from tests.tools.tidy import ROOT
 
 TEXTS: Final = {
@@ -112,6 +112,16 @@ def test_docs_and_notebooks_import_only_public_names(page: str, code: str) -> No
     """No program on a page or in a notebook imports anything that may move without notice."""
     ours = {(module, name) for module, name in imported(code) if module.partition(".")[0] in {"refjs", "sim", "models"}}
     assert ours <= {(package, name) for package in PACKAGES for name in import_module(package).__all__}, page
+
+
+def test_other_pages_use_only_the_dotted_names_of_the_python_api() -> None:
+    """A page links to the file of an internal name, so that no reader takes that name for a promise."""
+    pages = dict(read_pages(ROOT))
+    public = {f"{package}.{name}" for package in PACKAGES for name in import_module(package).__all__}
+    public |= {*PACKAGES, *re.findall(DOTTED_NAME, pages[API_PAGE] + TEXTS["former-names"])}
+    named = {(page, name) for page, text in pages.items() for name in re.findall(DOTTED_NAME, text)}
+    assert len(named) > len(PACKAGES)
+    assert sorted((page, name) for page, name in named if name not in public) == []
 
 
 @pytest.mark.parametrize("package", PACKAGES)
