@@ -1,11 +1,15 @@
 """The ``workloads`` scenario, which runs the fixed workloads of other scenarios with random faults.
 
+Another scenario tests its workload only against the faults that it was written for. A bug that needs the same workload
+and a different fault stays hidden there. This scenario therefore draws the workload and the faults independently.
+
 The workloads run eight times as fast as in their own scenarios, like the servers' timeouts. Some plans also get large
-atomic batches, or consumers with an ``inactive_threshold``.
+atomic batches, or consumers with an ``inactive_threshold``. A change in the order of the draws changes every plan.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
@@ -22,15 +26,32 @@ from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS, with_cha
 from sim.scenarios.scenario import Scenario
 from sim.world.setup import Setup
 
-_QUICKER: Final = 8
+_SPEEDUP: Final = 8
+"""The factor by which the clients' times and the servers' timeouts shrink, so that a short run has many elections."""
 _ACTIVE_MS: Final = 5_000
 """The time for which clients write and faults occur."""
 _WRITES_MAX: Final = 150
+"""The most messages that one action writes, which keeps a run cheap."""
+_SERVERS_MIN: Final = 3
+"""The smallest cluster that survives the loss of a server."""
+_RANDOM_FAULTS_MAX: Final = 3
 _INACTIVE_MS: Final = 25_000
 """An ``inactive_threshold`` that is longer than the faults and the recovery, so no polled consumer may expire."""
+_BATCH_COUNT: Final = 3
 _BATCH_SIZES: Final = (40, 300)
 _MESSAGE_BYTES: Final = 120
 """The approximate stored size of a message in an atomic batch."""
+
+_LARGE_BATCHES_ONE_IN: Final = 3
+"""Large batches add up to 900 messages to a run, so most plans have none."""
+_SINGLE_WRITE_ONE_IN: Final = 2
+"""A server processes a batch in one step if it arrives in a single write. Otherwise, a fault can interrupt it."""
+_ROUTES_END_ONE_IN: Final = 2
+"""Peers detect a terminated server either at once, because its routes close, or after a timeout. Both need testing."""
+_RANDOM_FAULTS_ONLY_ONE_IN: Final = 2
+"""Repeated leader changes expose stale state in a former leader, but they leave no leader in office for long."""
+_INACTIVE_THRESHOLDS_ONE_IN: Final = 4
+"""Waiting for the threshold lengthens a run by ``_INACTIVE_MS``, so few plans do it."""
 
 
 def workloads(scenarios: Iterable[Scenario]) -> Scenario:
@@ -49,42 +70,78 @@ def workloads(scenarios: Iterable[Scenario]) -> Scenario:
 
 
 def _generate_plan(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tuple[str, ...]) -> Plan:
-    del servers
-    # A workload with more kinds of action is drawn more often, because it has more ways to fail.
-    chosen = pick_one(rng, [each for each in choices for _ in {type(action) for action in each}])
-    clients = (
-        *(_accelerate_action(rng, each) for each in chosen),
-        *(_generate_large_batches(rng) if rng.below(3) == 0 else ()),
+    del servers  # The workload decides how many servers the plan needs.
+    clients = _generate_clients(rng, choices)
+    heal_ms = BEGIN_MS + _ACTIVE_MS
+    plan = Plan(heal_ms, heal_ms + QUIET_MS, (), clients, _generate_setup(rng, clients))
+    plan = _add_faults(rng, plan)
+    if _draw_one_in(rng, _INACTIVE_THRESHOLDS_ONE_IN):
+        plan = _add_inactive_thresholds(plan)
+    return plan
+
+
+def _draw_one_in(rng: Rng, outcomes: int) -> bool:
+    """Return True with the probability ``1 / outcomes``."""
+    return rng.below(outcomes) == 0
+
+
+def _generate_clients(rng: Rng, choices: Sequence[tuple[Action, ...]]) -> tuple[Action, ...]:
+    """Draw one of the workloads, accelerate it, and sometimes add large batches."""
+    weighted: list[tuple[Action, ...]] = []
+    for workload in choices:
+        # A workload with more kinds of action is drawn more often, because it has more ways to fail.
+        kinds = {type(action) for action in workload}
+        weighted += [workload] * len(kinds)
+    clients = tuple(_accelerate_action(rng, action) for action in pick_one(rng, weighted))
+    if _draw_one_in(rng, _LARGE_BATCHES_ONE_IN):
+        clients += _generate_large_batches(rng)
+    return clients
+
+
+def _generate_setup(rng: Rng, clients: Sequence[Action]) -> Setup:
+    """Generate a cluster that has enough servers for every stream of ``clients``."""
+    replicas = max(action.replicas for action in clients if isinstance(action, AddStream))
+    return Setup(
+        servers=max(_SERVERS_MIN, replicas),
+        quicker=_SPEEDUP,
+        snapshot_entries=pick_one(rng, SNAPSHOTS),
+        routes_end=_draw_one_in(rng, _ROUTES_END_ONE_IN),
     )
-    count = max(3, *(action.replicas for action in clients if isinstance(action, AddStream)))
-    setup = Setup(count, quicker=_QUICKER, snapshot_entries=pick_one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
-    plan = Plan(BEGIN_MS + _ACTIVE_MS, BEGIN_MS + _ACTIVE_MS + QUIET_MS, (), clients, setup)
-    for _ in range(rng.below(4)):
+
+
+def _add_faults(rng: Rng, plan: Plan) -> Plan:
+    """Add random faults, repeated leader changes, or both. No plan stays without faults."""
+    for _ in range(rng.between(0, _RANDOM_FAULTS_MAX)):
         plan = with_random_fault(rng, plan)
-    if not plan.faults or rng.below(2):
-        plan = with_changing_leaders(rng, plan)
-    return _add_inactive_thresholds(plan) if rng.below(4) == 0 else plan
+    if plan.faults and _draw_one_in(rng, _RANDOM_FAULTS_ONLY_ONE_IN):
+        return plan
+    return with_changing_leaders(rng, plan)
 
 
 def _accelerate_action(rng: Rng, action: Action) -> Action:
-    """Divide the times of an action by ``_QUICKER``, and limit the number of its writes."""
-    times = {name: -(-value // _QUICKER) for name, value in asdict(action).items() if name.endswith("_ms")}
-    action = replace(action, **times | {"at_ms": BEGIN_MS + times["at_ms"]})
+    """Divide the times of an action by ``_SPEEDUP``, and limit the number of its writes."""
+    # Rounding up keeps a short interval from becoming zero.
+    times = {name: math.ceil(value / _SPEEDUP) for name, value in asdict(action).items() if name.endswith("_ms")}
+    times["at_ms"] += BEGIN_MS
+    action = replace(action, **times)
     if isinstance(action, AddConsumer) and isinstance(wait := action.config.get("ack_wait"), int):
-        return replace(action, config=action.config | {"ack_wait": wait // _QUICKER})
+        return replace(action, config=action.config | {"ack_wait": wait // _SPEEDUP})
     if isinstance(action, Contend | KeyValue):
         # Writers with long pauses drift apart, and then rarely update the same revision.
         return replace(action, count=min(action.count, _WRITES_MAX), every_ms=rng.between(1, action.every_ms // 2 + 1))
     if isinstance(action, Publish | Burst):
-        count = min(action.count, _WRITES_MAX // (action.size if isinstance(action, Burst) else 1))
+        messages_per_write = action.size if isinstance(action, Burst) else 1
+        count = min(action.count, _WRITES_MAX // messages_per_write)
+        # The remaining writes are spread out, so that late faults also meet traffic.
         return replace(action, count=count, every_ms=max(action.every_ms, _ACTIVE_MS // count))
     return action
 
 
 def _generate_large_batches(rng: Rng) -> tuple[Action, ...]:
-    """Generate a stream and three large atomic batches. If the stream has a limit, a batch crosses that limit."""
+    """Generate a stream and large atomic batches. If the stream has a limit, a batch crosses that limit."""
     size = pick_one(rng, _BATCH_SIZES)
-    room = rng.between(size // 2, 5 * size // 2)
+    # The limit lies between the middle of the first batch and the middle of the last.
+    room = rng.between(size // 2, _BATCH_COUNT * size - size // 2)
     limits: tuple[dict[str, object], ...] = (
         {},
         {"max_msgs": room},
@@ -92,10 +149,11 @@ def _generate_large_batches(rng: Rng) -> tuple[Action, ...]:
         {"max_msgs": room, "discard": "new"},
         {"max_bytes": room * _MESSAGE_BYTES, "discard": "new"},
     )
-    return (
-        AddStream(BEGIN_MS, "BATCHES", config={"allow_atomic": True} | pick_one(rng, limits)),
-        Burst(BEGIN_MS, "large", 3, _ACTIVE_MS // 4, size, atomic=True, stream="BATCHES", together=rng.below(2) == 0),
-    )
+    stream = AddStream(BEGIN_MS, "BATCHES", config={"allow_atomic": True} | pick_one(rng, limits))
+    every_ms = _ACTIVE_MS // (_BATCH_COUNT + 1)
+    together = _draw_one_in(rng, _SINGLE_WRITE_ONE_IN)
+    batches = Burst(BEGIN_MS, "large", _BATCH_COUNT, every_ms, size, atomic=True, stream="BATCHES", together=together)
+    return stream, batches
 
 
 def _add_inactive_thresholds(plan: Plan) -> Plan:
