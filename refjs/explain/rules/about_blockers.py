@@ -1,11 +1,21 @@
-"""The rules for what prevents a consumer's next delivery."""
+"""Finds what prevents a consumer's next delivery, and decides how serious that is.
+
+A server does not report why a consumer delivers nothing. The rules here derive the reason from the consumer's
+configuration, its counters and its recorded events. A blocker is a pause, a reached ``max_ack_pending``, a missing
+reader, flow control, a rate limit, a priority policy or the replay policy.
+
+A healthy consumer meets most of these conditions all the time. For example, a busy consumer is often at its
+``max_ack_pending``, and a client has no pull request waiting while it works on a batch. The severity of such a blocker
+therefore depends on how long the consumer has made no progress.
+"""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final, final
 
 from refjs.core.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
-from refjs.core.types.units import SECOND, Seq
+from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.explain.rules.causes import Severity
 from refjs.explain.rules.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
 from refjs.explain.rules.phrases import backtick, describe_duration, format_count, join_first_few
@@ -13,8 +23,21 @@ from refjs.explain.rules.record import Decision, Delivery
 
 PATIENCE: Final = 30 * SECOND
 """A busy consumer often waits for a moment. Waiting is a problem only after this time."""
-_LOOP: Final = 10
+_LOOP_DELIVERIES: Final = 10
 """A consumer is in a loop if its unacknowledged messages average this many deliveries."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class _AckDiagnosis:
+    """What is known about the unacknowledged messages of a consumer that has reached ``max_ack_pending``."""
+
+    time_without_ack: Nanos | None
+    """The time since the last ack, or since the creation if there was no ack. None if the time is unknown."""
+    is_loop: bool
+    """Whether the consumer only redelivers the same messages."""
+    delayed_seqs: list[Seq]
+    """The messages that a nak has delayed."""
 
 
 @final
@@ -27,26 +50,26 @@ class Blockers:
 
     def find_all(self, *, is_new: bool = True) -> list[Decision]:
         """Return everything that prevents the next delivery. ``max_ack_pending`` blocks only new messages."""
-        full = self._explain_max_ack_pending() if is_new and self._consumer.num_pending else []
-        found = [*self.explain_pause(), *full]
+        found = self.explain_pause()
+        if is_new and self._consumer.num_pending:
+            found += self._explain_max_ack_pending()
         if self._consumer.has_reader is not None:
-            found += (
-                self._explain_push_blockers(is_blocked=bool(found))
-                if self._config.deliver_subject
-                else self._explain_pull_blockers()
-            )
+            if self._config.deliver_subject:
+                found += self._explain_push_blockers(is_blocked=bool(found))
+            else:
+                found += self._explain_pull_blockers()
         if not found and self._config.replay_policy is ReplayPolicy.ORIGINAL:
-            said = f"Not delivered yet: consumer {self._name} replays messages at their original intervals."
-            found.append(Decision("replay_delay", said, "CON-DLV-008", "Use the replay policy `instant`."))
+            text = f"Not delivered yet: consumer {self._name} replays messages at their original intervals."
+            found.append(Decision("replay_delay", text, "CON-DLV-008", "Use the replay policy `instant`."))
         return found
 
     def explain_pause(self) -> list[Decision]:
         """Return the pause that is in force, if there is one."""
-        left = (self._config.pause_until or 0) - self._consumer.seen_at
-        if left <= 0:
+        remaining = (self._config.pause_until or 0) - self._consumer.seen_at
+        if remaining <= 0:
             return []
-        said = f"Not delivered: consumer {self._name} is paused for another {describe_duration(left)}."
-        return [Decision("paused", said, "CON-PAU-002", "Resume the consumer, or wait until the pause ends.")]
+        text = f"Not delivered: consumer {self._name} is paused for another {describe_duration(remaining)}."
+        return [Decision("paused", text, "CON-PAU-002", "Resume the consumer, or wait until the pause ends.")]
 
     def find_last_delivery(self, seq: Seq) -> Delivery | None:
         """Return the last known delivery of a message."""
@@ -60,45 +83,75 @@ class Blockers:
         if delivery is None:
             return ""
         client, age = delivery.decision.client, self._consumer.seen_at - delivery.at
-        return f", delivered {describe_duration(age)} ago" + (f" to `{client}`" if client else "")
+        clause = f", delivered {describe_duration(age)} ago"
+        return f"{clause} to `{client}`" if client else clause
+
+    # -- max_ack_pending --------------------------------------------------------------------------------------------
 
     def _explain_max_ack_pending(self) -> list[Decision]:
-        consumer, limit = self._consumer, self._config.max_ack_pending
-        if self._config.ack_policy is AckPolicy.NONE or not 0 < limit <= consumer.num_ack_pending:
+        if not self._is_max_ack_pending_reached():
             return []
-        said = f"Not delivered: `max_ack_pending` ({limit:,}) of consumer {self._name} is reached."
-        # A server forgets the time of the last ack when it restarts.
-        is_timed = consumer.acked_at or not consumer.acked_deliveries
-        without_ack = consumer.seen_at - max(consumer.acked_at, consumer.created) if is_timed else 0
-        span = 1 if limit == 1 else max(consumer.position - consumer.ack_floor, 1)
-        is_loop = consumer.num_redelivered >= limit and consumer.deliveries - consumer.acked_deliveries >= _LOOP * span
-        if consumer.unacked is None:
-            if consumer.acked_at and not is_loop:
-                said += f" No ack has arrived for {describe_duration(without_ack)}."
-            elif is_timed and consumer.delivered_at and not is_loop:
-                age = describe_duration(consumer.seen_at - consumer.delivered_at)
-                said += f" No ack has arrived since the last delivery, {age} ago."
-            naks = [each.seqs[0].start for each in self._history if each.cause == "nak_with_delay"]
-            delayed = [seq for seq in naks if seq > consumer.ack_floor]
-        else:
-            seqs = consumer.unacked.deadlines
-            said += f" The oldest unacknowledged message is {min(seqs)}{self.describe_delivery(min(seqs))}."
-            delayed = [seq for seq in seqs if (each := self.find_last_delivery(seq)) is not None and each.nak_delay]
-        if is_loop:
-            said += " The consumer only redelivers the same messages."
-        if delayed:
-            said += f" Messages that a nak has delayed still count as unacknowledged ({join_first_few(delayed)})."
+        diagnosis = _AckDiagnosis(self._measure_time_without_ack(), self._is_in_loop(), self._find_delayed_seqs())
+        text = self._describe_max_ack_pending(diagnosis)
         change = "Acknowledge or terminate messages, or raise `max_ack_pending`. All clients of a consumer share it."
-        level = Severity.NOTE  # While acks arrive, the limit only slows the consumer down.
-        if is_loop or (consumer.num_redelivered and without_ack > consumer.ack_wait):
-            level = Severity.CRITICAL
-        elif consumer.delivered_at and consumer.idle_for > consumer.ack_wait and not self._has_recent_in_progress_ack():
-            level = Severity.WARNING
-        return [
-            Decision(
-                "max_ack_pending", said, "CON-DLV-007", change, level=level, evidence=self._describe_pending_counts()
-            )
-        ]
+        level, evidence = self._rate_max_ack_pending(diagnosis), self._describe_pending_counts()
+        return [Decision("max_ack_pending", text, "CON-DLV-007", change, level=level, evidence=evidence)]
+
+    def _is_max_ack_pending_reached(self) -> bool:
+        config = self._config
+        return config.ack_policy is not AckPolicy.NONE and 0 < config.max_ack_pending <= self._consumer.num_ack_pending
+
+    def _measure_time_without_ack(self) -> Nanos | None:
+        consumer = self._consumer
+        if consumer.acked_deliveries and not consumer.acked_at:
+            return None  # A server forgets the time of the last ack when it restarts.
+        return consumer.seen_at - max(consumer.acked_at, consumer.created)
+
+    def _is_in_loop(self) -> bool:
+        """Return whether redelivered messages fill ``max_ack_pending``, and have been delivered many times."""
+        consumer, limit = self._consumer, self._config.max_ack_pending
+        messages = 1 if limit == 1 else max(consumer.position - consumer.ack_floor, 1)
+        deliveries = consumer.deliveries - consumer.acked_deliveries
+        return consumer.num_redelivered >= limit and deliveries >= _LOOP_DELIVERIES * messages
+
+    def _find_delayed_seqs(self) -> list[Seq]:
+        """Return the messages that a nak has delayed. The history is used if the unacknowledged ones are unknown."""
+        consumer = self._consumer
+        if consumer.unacked is None:
+            seqs = [event.seqs[0].start for event in self._history if event.cause == "nak_with_delay"]
+            return [seq for seq in seqs if seq > consumer.ack_floor]
+        deliveries = {seq: self.find_last_delivery(seq) for seq in consumer.unacked.deadlines}
+        return [seq for seq, delivery in deliveries.items() if delivery is not None and delivery.nak_delay]
+
+    def _describe_max_ack_pending(self, diagnosis: _AckDiagnosis) -> str:
+        consumer, limit = self._consumer, self._config.max_ack_pending
+        text = f"Not delivered: `max_ack_pending` ({limit:,}) of consumer {self._name} is reached."
+        if consumer.unacked is not None:
+            oldest = min(consumer.unacked.deadlines)
+            text += f" The oldest unacknowledged message is {oldest}{self.describe_delivery(oldest)}."
+        elif diagnosis.time_without_ack is not None and not diagnosis.is_loop:
+            if consumer.acked_at:
+                text += f" No ack has arrived for {describe_duration(diagnosis.time_without_ack)}."
+            elif consumer.delivered_at:
+                age = describe_duration(consumer.seen_at - consumer.delivered_at)
+                text += f" No ack has arrived since the last delivery, {age} ago."
+        if diagnosis.is_loop:
+            text += " The consumer only redelivers the same messages."
+        if diagnosis.delayed_seqs:
+            seqs = join_first_few(diagnosis.delayed_seqs)
+            text += f" Messages that a nak has delayed still count as unacknowledged ({seqs})."
+        return text
+
+    def _rate_max_ack_pending(self, diagnosis: _AckDiagnosis) -> Severity:
+        consumer = self._consumer
+        is_ack_overdue = (diagnosis.time_without_ack or 0) > consumer.ack_wait
+        if diagnosis.is_loop or (consumer.num_redelivered and is_ack_overdue):
+            return Severity.CRITICAL  # Redelivery has not helped, so the consumer is unlikely to recover by itself.
+        if consumer.delivered_at and consumer.idle_for > consumer.ack_wait and not self._has_recent_in_progress_ack():
+            return Severity.WARNING
+        return Severity.NOTE  # While acks arrive, the limit only slows the consumer down.
+
+    # -- evidence and severity --------------------------------------------------------------------------------------
 
     def _has_recent_in_progress_ack(self) -> bool:
         since = self._consumer.seen_at - self._consumer.ack_wait
@@ -106,83 +159,102 @@ class Blockers:
 
     def _describe_pending_counts(self) -> str:
         consumer = self._consumer
-        idle = f" It has been idle for {describe_duration(consumer.idle_for)}."
-        return (
+        evidence = (
             f"The consumer has {format_count(consumer.num_pending, 'undelivered message')}, and "
             f"{consumer.num_ack_pending:,} without an ack."
-        ) + (idle if consumer.delivered_at or not consumer.deliveries else "")
+        )
+        if consumer.delivered_at or not consumer.deliveries:
+            evidence += f" It has been idle for {describe_duration(consumer.idle_for)}."
+        return evidence
 
     def _set_severity_by_wait_time(self, finding: Decision) -> list[Decision]:
         """Add the evidence to a finding, and make it a note unless a message has waited for long."""
-        consumer = self._consumer
-        patience = max(PATIENCE, consumer.ack_wait if consumer.num_ack_pending else 0)
-
-        def may_be_fresh() -> bool:
-            if consumer.seen_at - self._stream.contents.last_at > patience:
-                return False
-            try:
-                message = self._stream.find_next_matching_message(consumer.filters, consumer.position + 1)
-            except UnseenError:
-                return True
-            return message is not None and consumer.seen_at - message.at <= patience
-
-        # A client library abandons an ephemeral consumer when it is done, and the server deletes it later.
-        if (
-            consumer.idle_for <= patience
-            or not self._config.durable_name
-            or self._has_recent_in_progress_ack()
-            or may_be_fresh()
-        ):
+        if self._is_wait_harmless():
             finding.level = Severity.NOTE
         finding.evidence = self._describe_pending_counts()
         return [finding]
 
+    def _is_wait_harmless(self) -> bool:
+        consumer = self._consumer
+        if not self._config.durable_name:
+            return True  # A client library abandons an ephemeral consumer when it is done. The server deletes it later.
+        patience = max(PATIENCE, consumer.ack_wait) if consumer.num_ack_pending else PATIENCE
+        return (
+            consumer.idle_for <= patience
+            or self._has_recent_in_progress_ack()
+            or self._may_next_message_be_newer_than(consumer.seen_at - patience)
+        )
+
+    def _may_next_message_be_newer_than(self, since: Nanos) -> bool:
+        """Return whether the next message was stored at ``since`` or later, or may have been."""
+        if self._stream.contents.last_at < since:
+            return False
+        try:
+            message = self._stream.find_next_matching_message(self._consumer.filters, self._consumer.position + 1)
+        except UnseenError:
+            return True
+        return message is not None and message.at >= since
+
+    # -- push consumers ---------------------------------------------------------------------------------------------
+
     def _explain_push_blockers(self, *, is_blocked: bool) -> list[Decision]:
         consumer, config = self._consumer, self._config
         if not consumer.has_reader:
-            target, group = config.deliver_subject.encode(), config.deliver_group.encode()
-            how = f"in the queue group {backtick(group)}" if group else "outside a queue group"
-            said = (
-                f"Not delivered: no client subscribes to exactly {backtick(target)} {how}, "
-                f"as consumer {self._name} requires."
-            )
-            change = f"Subscribe to {backtick(target)} {how}."
-            change += "" if group else " If workers share the messages, the consumer needs a `deliver_group` instead."
-            for _, client, subject, queue in self._facts.find_subscriptions(self._stream.account, target)[:1]:
-                where = f"in the queue group {backtick(queue)}" if queue else "without a queue group"
-                said += f" The subscription of `{client}` to {backtick(subject)} {where} does not count."
-                if queue and not group and subject == target:
-                    change = f"Create the consumer with the `deliver_group` {backtick(queue)}."
-            return self._set_severity_by_wait_time(Decision("no_subscriber", said, "CON-PSH-002", change))
-        is_paced = is_blocked or config.rate_limit_bps or config.replay_policy is ReplayPolicy.ORIGINAL
-        if consumer.is_stalled or (
-            consumer.is_stalled is None and config.flow_control and consumer.num_pending and not is_paced
-        ):
-            said = f"Not delivered: the client has not answered a flow control request of consumer {self._name}."
+            return self._explain_no_subscriber()
+        if self._is_stalled_by_flow_control(is_blocked=is_blocked):
+            text = f"Not delivered: the client has not answered a flow control request of consumer {self._name}."
             change = "Reply to each status 100 that has a reply subject."
             return self._set_severity_by_wait_time(
-                Decision("flow_control", said, "CON-PSH-004", change, is_inferred=not consumer.is_stalled)
+                Decision("flow_control", text, "CON-PSH-004", change, is_inferred=not consumer.is_stalled)
             )
         if config.rate_limit_bps:
-            said = f"Not delivered yet: consumer {self._name} is limited to {config.rate_limit_bps:,} bits per second."
-            return [Decision("rate_limit", said, "CON-PSH-006", "Raise `rate_limit_bps`. Its unit is bits, not bytes.")]
+            text = f"Not delivered yet: consumer {self._name} is limited to {config.rate_limit_bps:,} bits per second."
+            return [Decision("rate_limit", text, "CON-PSH-006", "Raise `rate_limit_bps`. Its unit is bits, not bytes.")]
         return []
+
+    def _is_stalled_by_flow_control(self, *, is_blocked: bool) -> bool:
+        """Return whether flow control stalls the consumer. If that is unknown, infer it when no other cause fits."""
+        consumer, config = self._consumer, self._config
+        if consumer.is_stalled is not None:
+            return consumer.is_stalled
+        has_other_cause = is_blocked or config.rate_limit_bps or config.replay_policy is ReplayPolicy.ORIGINAL
+        return bool(config.flow_control and consumer.num_pending and not has_other_cause)
+
+    def _explain_no_subscriber(self) -> list[Decision]:
+        target, group = self._config.deliver_subject.encode(), self._config.deliver_group.encode()
+        required = f"in the queue group {backtick(group)}" if group else "outside a queue group"
+        text = (
+            f"Not delivered: no client subscribes to exactly {backtick(target)} {required}, "
+            f"as consumer {self._name} requires."
+        )
+        change = f"Subscribe to {backtick(target)} {required}."
+        if not group:
+            change += " If workers share the messages, the consumer needs a `deliver_group` instead."
+        if subscriptions := self._facts.find_subscriptions(self._stream.account, target):
+            _, client, subject, queue = subscriptions[0]
+            actual = f"in the queue group {backtick(queue)}" if queue else "without a queue group"
+            text += f" The subscription of `{client}` to {backtick(subject)} {actual} does not count."
+            if queue and not group and subject == target:
+                change = f"Create the consumer with the `deliver_group` {backtick(queue)}."
+        return self._set_severity_by_wait_time(Decision("no_subscriber", text, "CON-PSH-002", change))
+
+    # -- pull consumers ---------------------------------------------------------------------------------------------
 
     def _explain_pull_blockers(self) -> list[Decision]:
         policy = self._config.priority_policy
         if not self._consumer.has_reader:
             return self._explain_no_pull_request()
-        if self.explain_pause() or self._explain_max_ack_pending():
+        if self.explain_pause() or self._is_max_ack_pending_reached():
             return []
         if policy is PriorityPolicy.PINNED_CLIENT:
-            said = f"Not delivered: consumer {self._name} serves only its pinned client, which has no request waiting."
-            return [Decision("pinned", said, "CON-PRI-003", "Unpin the client, or wait for the `priority_timeout`.")]
+            text = f"Not delivered: consumer {self._name} serves only its pinned client, which has no request waiting."
+            return [Decision("pinned", text, "CON-PRI-003", "Unpin the client, or wait for the `priority_timeout`.")]
         if policy is PriorityPolicy.OVERFLOW:
-            said = (
+            text = (
                 f"Not delivered: the backlog of consumer {self._name} is below the threshold of every waiting request."
             )
             change = "Lower `min_pending` or `min_ack_pending` in the request."
-            return [Decision("overflow", said, "CON-PRI-002", change)]
+            return [Decision("overflow", text, "CON-PRI-002", change)]
         return []
 
     def _explain_no_pull_request(self) -> list[Decision]:
@@ -191,36 +263,44 @@ class Blockers:
         if last is not None and last.cause == "pull_rejected":
             return [last]
         if consumer.leader_changed_at > consumer.delivered_at and consumer.idle_for <= 2 * PATIENCE:
-            said = (
+            text = (
                 f"Not delivered: consumer {self._name} has a new leader, which does not know the pull requests that "
                 "were waiting at the previous one."
             )
             change = "Use idle heartbeats or a shorter `expires`, so that the client sends a new request sooner."
             age = describe_duration(consumer.seen_at - consumer.leader_changed_at)
-            seen = f"The leader changed {age} ago, and no pull request is waiting."
-            return [Decision("leader_changed", said, "CON-PUL-001", change).mark_as_inferred(seen)]
-        said = f"Not delivered: no pull request is waiting at consumer {self._name}."
+            evidence = f"The leader changed {age} ago, and no pull request is waiting."
+            return [Decision("leader_changed", text, "CON-PUL-001", change).mark_as_inferred(evidence)]
+        text = f"Not delivered: no pull request is waiting at consumer {self._name}."
         return self._set_severity_by_wait_time(
-            Decision("no_pull_request", said, "CON-PUL-001", "Fetch messages. A request ends when it expires.")
+            Decision("no_pull_request", text, "CON-PUL-001", "Fetch messages. A request ends when it expires.")
         )
 
     def explain_pull_limits(self) -> list[Decision]:
         """Return the limits that may reject pull requests. A test server records the rejections instead."""
         consumer, config = self._consumer, self._config
         if 0 < config.max_waiting <= consumer.num_waiting:
-            said = (
+            text = (
                 f"Consumer {self._name} rejects further pull requests: "
                 f"`max_waiting` ({config.max_waiting:,}) is reached."
             )
             change = "Keep fewer pull requests open, or recreate the consumer with a higher `max_waiting`."
-            return [Decision("max_waiting", said, "CON-PUL-011", change)]
-        limits = [f"`max_batch` ({config.max_batch:,})"] * bool(config.max_batch)
-        limits += [f"`max_expires` ({describe_duration(config.max_expires)})"] * bool(config.max_expires)
-        limits += [f"`max_bytes` ({config.max_bytes:,})"] * bool(config.max_bytes)
+            return [Decision("max_waiting", text, "CON-PUL-011", change)]
+        limits = self._describe_request_limits()
         if not limits or consumer.has_reader or not consumer.num_pending or self._facts.is_recorded:
             return []
-        said = f"Consumer {self._name} rejects pull requests that exceed its {' or '.join(limits)}."
-        seen = "Messages are waiting, but no pull request is."
-        return [
-            Decision("pull_limits", said, "CON-PUL-003", "Request less, or raise the limit.").mark_as_inferred(seen)
-        ]
+        text = f"Consumer {self._name} rejects pull requests that exceed its {' or '.join(limits)}."
+        evidence = "Messages are waiting, but no pull request is."
+        change = "Request less, or raise the limit."
+        return [Decision("pull_limits", text, "CON-PUL-003", change).mark_as_inferred(evidence)]
+
+    def _describe_request_limits(self) -> list[str]:
+        config = self._config
+        limits = []
+        if config.max_batch:
+            limits.append(f"`max_batch` ({config.max_batch:,})")
+        if config.max_expires:
+            limits.append(f"`max_expires` ({describe_duration(config.max_expires)})")
+        if config.max_bytes:
+            limits.append(f"`max_bytes` ({config.max_bytes:,})")
+        return limits
