@@ -367,10 +367,9 @@ class MetadataModel(Model[State]):
                 successors = [each for each in wanted if each in current and self._server_state(state, each).is_open]
                 yield from (self._elect_leader(state, each, f"{name} hands over to {each}") for each in successors)
             elif after != members and (alone or self._is_voter_majority_running(state, members)):
-                words = (
-                    f"the voters {', '.join(after.voters)}"
-                    + f" and the learner {', '.join(after.learners)}" * bool(after.learners)
-                )
+                words = f"the voters {', '.join(after.voters)}"
+                if after.learners:
+                    words += f" and the learner {', '.join(after.learners)}"
                 yield self._append_entry(state, (after.voters, after.learners), f"{name} appends {words}")
 
     def _is_voter_majority_running(self, state: State, members: Members) -> bool:

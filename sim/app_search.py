@@ -57,7 +57,8 @@ def first_failure(
         for ran in outcome.history.of(AppRan):
             seen.used_guarantees.update(ran.used_guarantees)
             if ran.detail:
-                seen.remarks.setdefault("main raised " * bool(failed) + ran.detail, []).append(seed)
+                remark = f"main raised {ran.detail}" if failed else ran.detail
+                seen.remarks.setdefault(remark, []).append(seed)
         seen.ended_early += bool(failed)
         passed()
     return None

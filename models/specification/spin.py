@@ -82,7 +82,9 @@ def run_spin_search(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool
 
     Raise ``SpinError`` if SPIN cannot complete the search.
     """
-    switches = [f"-D{word}" for word in scope.switches.split()] + ["-DVIEWS"] * views
+    switches = [f"-D{word}" for word in scope.switches.split()]
+    if views:
+        switches.append("-DVIEWS")
     with TemporaryDirectory() as folder:
         for name, text in _read_spec_files_with_edits(edits).items():
             (Path(folder) / name).write_text(text, encoding="utf-8")

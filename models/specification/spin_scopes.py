@@ -46,8 +46,12 @@ class SharedScope:
         if isinstance(code, ConsumerScope):
             switches = f"SERVERS=1 MESSAGES={code.messages} SENDS={code.sends}"
             return SpinScope(code.name, switches, self.states, "consumer.pml")
-        sizes = f"SERVERS={code.servers} TERMS={code.terms} PROPOSALS={code.proposals}"
-        return SpinScope(code.name, sizes + " CRASH" * code.crash + " TURNS" * code.turns, self.states)
+        switches = f"SERVERS={code.servers} TERMS={code.terms} PROPOSALS={code.proposals}"
+        if code.crash:
+            switches += " CRASH"
+        if code.turns:
+            switches += " TURNS"
+        return SpinScope(code.name, switches, self.states)
 
 
 @final

@@ -85,7 +85,9 @@ def url_with_port_placeholder(url: str) -> str:
 
 
 def _join_url(scheme: str, userinfo: str, hosts: str, query: str) -> str:
-    return f"{scheme}://{userinfo}{'@' * bool(userinfo)}{hosts}{'?' * bool(query)}{query}"
+    authority = f"{userinfo}@{hosts}" if userinfo else hosts
+    url = f"{scheme}://{authority}"
+    return f"{url}?{query}" if query else url
 
 
 def _invalid_url_error(url: str) -> TargetError:

@@ -261,9 +261,8 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
         profile = profile_of_release(survey.profile.checked_as)
         written, decided = survey.split_pending_and_decided(written)
         cases = _select_generated_cases(args, profile, survey.tests_worth_running)
-        _require_nonempty_selection(
-            args, [*decided, *written, *cases], " that applies to this server" * survey.tests_worth_running.is_empty
-        )
+        qualifier = " that applies to this server" if survey.tests_worth_running.is_empty else ""
+        _require_nonempty_selection(args, [*decided, *written, *cases], qualifier)
         progress.update(description="Running vectors", total=len(written) + len(cases))
         with generated.convert_cases_in_background(cases, profile) as (entries, by_id):
             verdicts = check_server(

@@ -85,7 +85,9 @@ def print_scorecard_and_skips(console: Console, report: Report, card: Scorecard,
     if report.profile.clustered and "jetstream" in report.profile.features:
         console.print("Generated cases and random traces need a standalone server, so none ran.", soft_wrap=True)
     if report.leftovers:
-        names = ", ".join(report.leftovers[:_LEFTOVERS_SHOWN]) + (", ..." * (len(report.leftovers) > _LEFTOVERS_SHOWN))
+        names = ", ".join(report.leftovers[:_LEFTOVERS_SHOWN])
+        if len(report.leftovers) > _LEFTOVERS_SHOWN:
+            names += ", ..."
         left = (
             f"The server did not delete {format_count_with_noun(len(report.leftovers), 'stream')} of this run: {names}."
         )

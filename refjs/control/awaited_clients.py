@@ -58,7 +58,8 @@ class AwaitedClients:
 
     def should_wait_for_handler(self, *, is_last_step: bool) -> bool:
         """Return whether to wait another slice for a handler."""
-        return self._slices_left > 0 and self._budget > -SLICES * is_last_step
+        overdraft = SLICES if is_last_step else 0
+        return self._slices_left > 0 and self._budget + overdraft > 0
 
     def count_elapsed_wait_slice(self) -> None:
         """Record that a slice has passed."""

@@ -221,7 +221,9 @@ class Member:
                 self._synced_at = now
                 self.disk.sync()
             effects = self.weakening.step(self.node, event, now - self.lag)
-        blocked = self.write_time * (self.disk.writes > writes) + self.sync_time * (self.disk.blocking_syncs - syncs)
+        blocked = self.sync_time * (self.disk.blocking_syncs - syncs)
+        if self.disk.writes > writes:
+            blocked += self.write_time
         if blocked:
             self.pauses += 1
             self.sandbox.schedule_after_delay(blocked, partial(self._finish_turn_after_slow_disk, self.broker, effects))

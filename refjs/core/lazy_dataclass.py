@@ -56,7 +56,11 @@ def _lazy_dataclass(
             setattr(made, name, wanted)
             return wanted
 
-        names = ["__repr__", "__eq__"] + ["__init__"] * init + ["__hash__"] * frozen
+        names = ["__repr__", "__eq__"]
+        if init:
+            names.append("__init__")
+        if frozen:
+            names.append("__hash__")
         attributes = [*_ATTRIBUTES, *([_SIGNATURE] if init else [])]
         given: dict[str, object] = {"__hash__": None, **{name: _make_lazy_method(make, name) for name in names}}
         given |= {name: _LateAttribute(make, name) for name in attributes}
@@ -78,7 +82,8 @@ def _generate_init(cls: type[object], kept: dict[str, object], *, frozen: bool, 
     Return ``None`` if a field uses ``init=False`` or ``kw_only=True``.
     """
     scope: dict[str, object] = {"put_field": object.__setattr__, "not_given": _NOTHING}
-    takes, puts = ["self", *("*" * kw_only)], []
+    takes = ["self", "*"] if kw_only else ["self"]
+    puts = []
     for name in cls.__annotations__:
         default: object = kept.get(name, dataclasses.MISSING)
         factory: object = dataclasses.MISSING

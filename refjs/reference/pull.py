@@ -54,7 +54,8 @@ class PullRequest:
 
     def report_unused(self) -> tuple[int, int]:
         """Return the numbers of messages and bytes that a final status reports as pending (CON-PUL-004)."""
-        return self.batch - len(self.messages), self.max_bytes - self.received_bytes * (self.max_bytes > 0)
+        counted_bytes = self.received_bytes if self.max_bytes > 0 else 0
+        return self.batch - len(self.messages), self.max_bytes - counted_bytes
 
     def was_dismissed(self) -> bool:
         """Return whether the request has a status that the server sends only after it has found a message for it."""

@@ -339,7 +339,8 @@ class Stream:
         The TTL of a copied message takes effect only after the stream allows TTLs (STR-TTL-007).
         """
         honours_ttl = self.config.allow_msg_ttl
-        lifetimes = [lifetime for lifetime in (self.config.max_age, message.ttl() * honours_ttl) if lifetime]
+        ttl = message.ttl() if honours_ttl else 0
+        lifetimes = [lifetime for lifetime in (self.config.max_age, ttl) if lifetime]
         return (
             message.timestamp + min(lifetimes) if lifetimes and not (honours_ttl and message.never_expires()) else None
         )

@@ -101,7 +101,8 @@ def run_entry_point(path: Path, source: bytes, name: str, servers: list[str]) ->
     if re.search(rb"(?m)^\s*from \.", source):  # A relative import needs the file's package.
         root = next((each for each in path.parents[1:] if not (each / "__init__.py").exists()), path.parent)
         module.__package__ = ".".join(path.parent.relative_to(root).parts)
-        sys.path += [str(root)] * (str(root) not in sys.path)
+        if str(root) not in sys.path:
+            sys.path.append(str(root))
     sys.modules[module.__name__] = module  # Dataclasses look up their field types in sys.modules.
     try:
         exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102 - the user's program

@@ -140,7 +140,9 @@ class Traffic:
                 event, what = request
                 outcome, event.is_unusual = self._describe_response(message.body[: message.header_size], payload)
                 waited = (self._journal.clock() - event.at) / SECOND
-                event.text = f"{what}: {outcome}" + f" (after {waited:.1f} s)" * (waited >= 1)
+                event.text = f"{what}: {outcome}"
+                if waited >= 1:
+                    event.text += f" (after {waited:.1f} s)"
             elif payload:
                 self._journal.add_event(self.who, f"receives{_format_payload(payload)} on {printable(message.subject)}")
             elif status := _PULL_ERROR.match(message.body):

@@ -92,7 +92,8 @@ class _Log:
                 yield f"{self._values[seq]} at sequence {seq}", actual
             if value in self._foreign:
                 continue
-            if not self._origin.may_copy_message(seq * self._origin.is_mirror, self._subjects.get(value, "")):
+            origin_seq = seq if self._origin.is_mirror else 0  # Only a mirror keeps the origin's sequence numbers.
+            if not self._origin.may_copy_message(origin_seq, self._subjects.get(value, "")):
                 yield "only messages that match its filter and start sequence", actual
             if self._is_only_source and value not in known and value not in self._subjects:
                 yield "only messages that the origin stored", actual

@@ -324,7 +324,7 @@ def _find_abandoned_publishes(evidence: Evidence, asked: list[Publish], since: N
     """
     healed = evidence.quiet_at or 0
     is_served = any(publish.outcome is Outcome.OK and publish.completed > healed for publish in asked)
-    limit = since + evidence.bounds.answer_ns * is_served
+    limit = since + evidence.bounds.answer_ns if is_served else since
     return [p for p in asked if p.invoked < since and limit < p.ended < NEVER and not _has_normal_publish_response(p)]
 
 

@@ -59,6 +59,5 @@ def is_allowed_difference(faulted: Trace, found: Difference, *, is_recorded: boo
     """Return whether a correct server may show a difference. ``faulted`` is the script with the simulator's faults."""
     symptom = " ".join(difference_signature(Finding(faulted, found.mismatch, {}, {})))
     lines = [step_text_for_matching(step) for step in faulted.steps if step.at <= found.at]
-    return any(
-        each.matches_steps_and_symptom(lines, symptom) for each in (*EXCUSES, *[_OF_UNRECORDED] * (not is_recorded))
-    )
+    excuses = EXCUSES if is_recorded else (*EXCUSES, _OF_UNRECORDED)
+    return any(each.matches_steps_and_symptom(lines, symptom) for each in excuses)

@@ -272,7 +272,8 @@ class ScriptPlayer:
             replace(step, takes=step.takes + _RECOVERY_MS) if isinstance(step, Restart) else step
             for step in trace.steps
         ]
-        return Trace(steps=steps, end=trace.end + _RECOVERY_MS * isinstance(steps[-1], Restart))
+        recovery_ms = _RECOVERY_MS if isinstance(steps[-1], Restart) else 0
+        return Trace(steps=steps, end=trace.end + recovery_ms)
 
     def _insert_restarts(self, trace: Trace, numbers: Sequence[int]) -> _Pair:
         steps_down = self._action.ending is Ending.STEP_DOWN

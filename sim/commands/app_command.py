@@ -74,7 +74,7 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         )
         return failing.result.exit_code
     if not failing.plan.faults and not failing.plan.clients:
-        advice = " If the application is meant to run for ever, add --stop-after 60." * (kind is Kind.LIVENESS)
+        advice = " If the application is meant to run for ever, add --stop-after 60." if kind is Kind.LIVENESS else ""
         lines.append(f"No fault was needed.{advice}")
     elif any(each.property_id == "exception" and not each.ok for each in failing.result.verdicts):
         lines.append("This error is not a failed assertion. To search past such errors, add --only-assertions.")

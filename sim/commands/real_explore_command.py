@@ -124,7 +124,8 @@ def _format_search_summary(search: Search) -> str:
     confirmed = [each for each in search.findings.all if each.is_confirmed]
     known = sum(each.report.known is not None for each in confirmed)
     plays = f"{format_count(search.played, 'plan')} and {format_count(search.replayed, 'replay')}"
-    return f"{plays}; {format_count(len(confirmed), 'finding')}" + f", {known} known" * bool(known)
+    summary = f"{plays}; {format_count(len(confirmed), 'finding')}"
+    return f"{summary}, {known} known" if known else summary
 
 
 def _print_findings(search: Search, folders: _Folders, *, as_json: bool) -> None:

@@ -120,7 +120,8 @@ class Move(Operation, tag="move", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.stream} is moved off {self.target}{', and the move is then cancelled' * self.cancel}"
+        move = f"{self.stream} is moved off {self.target}"
+        return f"{move}, and the move is then cancelled" if self.cancel else move
 
     def inject(self, context: FaultContext) -> Heal:
         for host in context.resolve([self.target]):

@@ -237,10 +237,11 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
 
     def _describe_settings(self) -> str:
         """Describe the settings. The text is recorded in histories, so changing it would change fingerprints."""
+        noun = "tags" if len(self.tags) > 1 else "tag"
         said = (
             (self.max_storage, f"room for {self.max_storage:,} bytes"),
             (self.max_memory, f"memory for {self.max_memory:,} bytes"),
-            (len(self.tags), f"the tag{'s' * (len(self.tags) > 1)} {', '.join(self.tags)}"),
+            (len(self.tags), f"the {noun} {', '.join(self.tags)}"),
             (self.sync_interval_ms, f"a sync every {self.sync_interval_ms} ms"),
         )
         return join_with_and([words for is_set, words in said if is_set] or ["the same configuration"])

@@ -132,7 +132,8 @@ def describe_real_run_steps(history: History) -> list[str]:
     for end in history.of(Completed):
         if request := requests.get(end.operation):
             result = {Outcome.OK: "succeeds", Outcome.FAIL: "fails"}.get(end.outcome, "has an unknown outcome")
-            result += f": {end.error}" * bool(end.error)
+            if end.error:
+                result += f": {end.error}"
             steps.append((end.at, f"the request `{request.action}` for {request.target} {result}"))
     steps += [(each.at, "all faults are healed") for each in history.of(Quieted)]
     steps += [(each.at, "the replicas are read") for each in history.of(Ended)]

@@ -92,7 +92,7 @@ class Injector:
             if fault.at == seen.kind and fault.nth <= nth and self._can_start_fault(fault, seen, possible):
                 self._waiting.remove(fault)
                 action, effect = _EFFECTS[fault.fault]
-                lasting = f" ({fault.lasting_ms / 1000:g} s)" * (fault.fault is FaultKind.PAUSE_LEADER)
+                lasting = f" ({fault.lasting_ms / 1000:g} s)" if fault.fault is FaultKind.PAUSE_LEADER else ""
                 where = f"{seen.kind.replace('api', 'API request')} {nth}"
                 self.hits[fault] = self.journal.clock(), f"FAULT at {where}: {effect}{lasting}"
                 self._start_fault(fault, conversation, seen, message)
@@ -137,7 +137,7 @@ class Injector:
         group, members = self._sandbox.raft_groups_by_stream().get(stream, ("", []))
         if (leader := leader_of(members, group)) is not None and not self._sandbox.outages:
             # NATS_URL names the first server. It restarts at once, so that a new connection is never refused.
-            self._sandbox.crash(stream, leader.name, lasting * (leader is not self._sandbox.members[0]))
+            self._sandbox.crash(stream, leader.name, 0 if leader is self._sandbox.members[0] else lasting)
 
     def redeliver_after_program_kill(self) -> None:
         """Redeliver the messages that a killed program had received."""
@@ -165,9 +165,11 @@ def _list_possible_faults(seen: Seen, message: Message) -> tuple[FaultKind, ...]
     if seen.kind == "ack" and not message.payload().startswith(acks.PROGRESS):
         return FaultKind.REDELIVERY, FaultKind.REDELIVERY, FaultKind.DISCONNECT, *of_leader
     if seen.kind == "api" or (seen.kind == "publish" and seen.stream):
+        faults = [FaultKind.DISCONNECT, *of_leader]
+        if message.reply:
+            faults += of_request
         block = message.headers()
-        can_repeat = headers.has_header(block, b"Nats-Msg-Id") and not any(
-            x in block for x in (b"-Expected-L", b"-Batch-")
-        )
-        return FaultKind.DISCONNECT, *of_leader, *of_request * bool(message.reply), *[FaultKind.DUPLICATE] * can_repeat
+        if headers.has_header(block, b"Nats-Msg-Id") and not any(x in block for x in (b"-Expected-L", b"-Batch-")):
+            faults.append(FaultKind.DUPLICATE)
+        return tuple(faults)
     return ()

@@ -98,7 +98,10 @@ def generate_faults(seed: int, moments: Sequence[Moment], *, may_kill: bool) -> 
 
 
 def _generate_fault(rng: Rng, moment: Moment, *, may_kill: bool) -> ProgramFault:
-    kinds = [*moment.faults, *[FaultKind.KILL_PROGRAM] * (3 * may_kill)]
+    kinds = list(moment.faults)
+    if may_kill:
+        kinds += [FaultKind.KILL_PROGRAM] * 3
     kind = kinds[rng.below(len(kinds))]
     has_duration = kind in (FaultKind.KILL_LEADER, FaultKind.PAUSE_LEADER)
-    return ProgramFault(kind, moment.at, moment.nth, 100 * rng.between(2, 30) * has_duration)
+    lasting_ms = 100 * rng.between(2, 30)  # Skipping this draw for other kinds would change the plan of a seed.
+    return ProgramFault(kind, moment.at, moment.nth, lasting_ms if has_duration else 0)

@@ -122,7 +122,10 @@ class _Program:
 
     def _record_output(self, output: BinaryIO, *, is_last: bool) -> None:
         output.seek(max(output.tell(), os.fstat(output.fileno()).st_size - _READ_MAX))
-        *lines, self._rest = (self._rest[:_READ_MAX] + output.read(_READ_MAX) + b"\n" * is_last).split(b"\n")
+        unread = self._rest[:_READ_MAX] + output.read(_READ_MAX)
+        if is_last:
+            unread += b"\n"
+        *lines, self._rest = unread.split(b"\n")
         for line in filter(None, (clean_line(each.decode(errors="replace")) for each in lines[-_OUTPUT_LINES:])):
             self._lines.append(line)
             self.injector.journal.add_event("app", f"logs: {line}")

@@ -65,7 +65,8 @@ def generate_reproduction_script(plan: Plan, history: History, harm: Harm, confi
     schedule = "\n".join(["def schedule_steps() -> None:", '    """The steps, with their times in seconds."""', *calls])
     last_line = f"reproduce(schedule_steps, {plan.end_ms / 1000}, {check})"
     imports, variables, functions = _collect_definitions_used_by_main(f"{schedule}\n{last_line}", values)
-    upgrade = " 'UPGRADED-SERVER -c {config}'" * any(isinstance(each, f.Upgrade) for each in plan.faults)
+    has_upgrade = any(isinstance(each, f.Upgrade) for each in plan.faults)
+    upgrade = " 'UPGRADED-SERVER -c {config}'" if has_upgrade else ""
     header = _HEADER.format(sentence=harm.sentence, upgrade=upgrade, seconds=plan.end_ms / 1000)
     parts = [f"{header}\n\n" + "\n".join(imports), schedule, "\n".join(variables), *functions, last_line]
     return "\n\n\n".join(parts) + "\n"
@@ -149,7 +150,8 @@ def _writer_to_script_call(action: a.Publish | a.Burst | a.Contend | a.KeyValue)
     if isinstance(action, a.Publish):
         client, subject = "any" if action.ids is a.Ids.SHARED else action.client, action.subject or f"{prefix}.new"
         ids = action.ids is not a.Ids.NONE
-        return _format_call("publish", client, subject, **pace, ids=ids, repeat_one_in=action.again_one_in * ids)
+        repeat_one_in = action.again_one_in if ids else 0
+        return _format_call("publish", client, subject, **pace, ids=ids, repeat_one_in=repeat_one_in)
     if isinstance(action, a.Burst):
         shape = {"size": action.size, "atomic": action.atomic}
         return _format_call("publish_bursts", action.client, f"{prefix}.burst", **pace, **shape)
@@ -177,7 +179,7 @@ def _fault_to_script_calls(fault: f.Fault, plan: Plan, history: History) -> Iter
             ways = {name: False for name, passes in (("inbound", fault.hears), ("outbound", fault.heard)) if passes}
             yield at, _format_call("partition", " ".join(fault.isolated), seconds=seconds, **ways)
         case f.RollingRestart() | f.Upgrade():
-            more = ", meanwhile=upgraded.add" * isinstance(fault, f.Upgrade)
+            more = ", meanwhile=upgraded.add" if isinstance(fault, f.Upgrade) else ""
             for number, target in enumerate(fault.targets):
                 start = at + number * fault.lasting_ms // len(fault.targets)
                 yield start, f"kill({target!r}, seconds={fault.down_ms / 1000}{more})"
@@ -216,7 +218,7 @@ def _operator_fault_to_calls(fault: f.Fault, plan: Plan) -> Iterator[tuple[int, 
 def _list_bit_flips(fault: f.BitFlips, history: History) -> list[tuple[str, int, int]]:
     """Return the flips that a fault made, with a wildcard for each part of a file name that differs between runs."""
     return [
-        (_RANDOM_NAMES.sub("*", change.name), offset - change.size * fault.last, mask)
+        (_RANDOM_NAMES.sub("*", change.name), offset - change.size if fault.last else offset, mask)
         for mark in history.of(Marked)
         if mark.at == fault.at_ms * MILLISECOND and fault.target in (f.LEADER, mark.server)
         for change in mark.files

@@ -234,8 +234,9 @@ async def publish(client: str, subject: str, *, count: int, every: float, ids: b
     """Publish messages one at a time. A message with an ID is retried, and may be repeated as a duplicate."""
     for number in range(1, count + 1):
         value = f"{client}-{number}"
+        headers = f"Nats-Msg-Id: {value}\r\n" if ids else ""
         for _ in range(2 if repeat_one_in and number % repeat_one_in == 0 else 1):
-            while not held["writes"] and not await store(subject, f"Nats-Msg-Id: {value}\r\n" * ids, value):
+            while not held["writes"] and not await store(subject, headers, value):
                 await asyncio.sleep(0.25)
                 if not ids:
                     break
@@ -265,7 +266,8 @@ async def compare_and_set(client: str, stream: str, *, count: int, every: float,
         key = f"{stream.lower()}.k{number % keys}"
         revision = (await api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": key})).get("message", {}).get("seq", 0)
         headers = f"Nats-Expected-Last-Subject-Sequence: {revision}\r\n"
-        headers += "Nats-Rollup: sub\r\n" * (purges and number % 5 == 0)
+        if purges and number % 5 == 0:
+            headers += "Nats-Rollup: sub\r\n"
         if not held["writes"] and await store(key, headers, f"{client}-{number}"):
             revisions.append((key, revision))
         await asyncio.sleep(every)
@@ -295,7 +297,8 @@ async def kill(target: str, seconds: float, meanwhile: Callable[[str], object] =
     name = await resolve(target)
     held[name] += 1
     if process := processes.pop(name, None):
-        exits.extend([name] * bool(process.poll()))
+        if process.poll():
+            exits.append(name)
         process.kill()
         process.wait()
     meanwhile(name)
@@ -331,7 +334,11 @@ async def partition(targets: str, seconds: float, *, inbound: bool = True, outbo
     """Hold back the route traffic between some servers and the others. The connections stay open."""
     inside = {await resolve(each) for each in targets.split()}
     pairs = [(one, other) for one in inside for other in set(SERVERS) - inside]
-    links = pairs * outbound + [pair[::-1] for pair in pairs] * inbound
+    links = []
+    if outbound:
+        links += pairs
+    if inbound:
+        links += [(other, one) for one, other in pairs]
     held.update(links)
     await asyncio.sleep(seconds)
     held.subtract(links)
@@ -373,7 +380,9 @@ async def ambush(
 
     def tap(sender: str, route: object, data: bytes) -> None:
         buffers.setdefault(route, bytearray()).extend(data)
-        events = [*consume_route_events(buffers[route], groups), *["starts"] * (processes.get(sender) not in seen)]
+        events = list(consume_route_events(buffers[route], groups))
+        if processes.get(sender) not in seen:
+            events.append("starts")
         seen.update([processes.get(sender), None])
         for _ in range(events.count(event) if begin <= clock() < end else 0):
             senders.append(sender)
@@ -529,7 +538,9 @@ async def find_unserved() -> list[str]:
     infos = {name: await api(f"CONSUMER.INFO.{name}", tries=5) for name in assets if "." in name}
     found = [f"the info of {name} fails: {info['error']}" for name, info in infos.items() if "error" in info]
     stored = [await store(f"{STREAM.lower()}.a", "", "probe") for _ in range(5)]
-    return found + [f"{STREAM} acknowledges no publish"] * (not any(stored))
+    if not any(stored):
+        found.append(f"{STREAM} acknowledges no publish")
+    return found
 
 
 async def find_retained() -> list[str]:

@@ -87,7 +87,8 @@ def print_report(console: Console, report: Report) -> None:
     rules = list(dict.fromkeys(rule for answer in report.failures for rule in answer.rules))
     for answer in report.failures:
         numbers = [str(number) for number, rule in enumerate(rules, 1) if rule in answer.rules]
-        see = f" (rule{'s' * (len(numbers) > 1)} {join_with_and(numbers)})" if numbers else ""
+        noun = "rules" if len(numbers) > 1 else "rule"
+        see = f" ({noun} {join_with_and(numbers)})" if numbers else ""
         _print_paragraph(console, f"{answer.failure}: {answer.description}{see}")
         for line in _describe_impact_details(answer, report.average_rate):
             _print_paragraph(console, line, 6)
@@ -131,7 +132,8 @@ def _build_impact_table(report: Report) -> Table:
     for answer in report.failures:
         lost, *others = (_format_median_and_worst(answer.nats_server, figure) for figure in _COLUMNS)
         style = "" if answer.nats_server.lost.worst == 0 else "red"
-        table.add_row(answer.failure + " *" * answer.compared, Text(lost, style=style), *others)
+        label = f"{answer.failure} *" if answer.compared else answer.failure
+        table.add_row(label, Text(lost, style=style), *others)
     return table
 
 

@@ -131,10 +131,11 @@ def label_raft_message(message: Message) -> Frame:
             request = "pre-vote request" if message.pre else "vote request"
             return Frame("vote", f"{term}, {request}, last entry {message.last_index} in term {message.last_term}")
         case VoteReply():
-            return Frame("vote", f"{term}, {'yes' if message.granted else 'no'}{' (pre-vote)' * message.pre}")
+            kind = " (pre-vote)" if message.pre else ""
+            return Frame("vote", f"{term}, {'yes' if message.granted else 'no'}{kind}")
         case InstallSnapshot():
             size = len(message.snapshot.data)
-            part = f" (part {message.part + 1} of {message.parts})" * (message.parts > 1)
+            part = f" (part {message.part + 1} of {message.parts})" if message.parts > 1 else ""
             what = "announced" if message.snapshot.data == IN_PARTS else f"{size:,} bytes"
             return Frame("snapshot", f"{term}, snapshot at index {message.snapshot.index}{part}, {what}")
         case SnapshotHeld():

@@ -72,7 +72,10 @@ class Application:
         """Return whether every message has arrived. Raise an error if it is already clear that some never will."""
         if not (missing := self.list_missing_messages()):
             return True
-        self.raise_if_error_reported("closed", *("error", "notice", "failed") * self.is_fault_permanent)
+        fatal_events = ["closed"]
+        if self.is_fault_permanent:
+            fatal_events += ["error", "notice", "failed"]
+        self.raise_if_error_reported(*fatal_events)
         if "end" in self._last and time.monotonic() > self._last["end"][0] + 2:  # The error may follow the end.
             self.raise_if_error_reported("error")
             raise FailedError(Harm.SILENT_END, f"The operation ended before {missing[0]}, and returned no error.")
@@ -128,5 +131,5 @@ def check_returned_values(got: Sequence[str], expected: Sequence[str]) -> None:
             else printable(" ".join(each)) or "nothing"
             for each in (got, expected)
         )
-        other = "other content of " * (shown == wanted)
+        other = "other content of " if shown == wanted else ""
         raise FailedError(harm, f"The operation succeeded with {other}{shown} instead of {wanted}.")

@@ -60,4 +60,6 @@ class Transcript:
 
     def list_lines(self) -> list[str]:
         """Return the lines that were kept."""
-        return [*self._first, *["..."] * (len(self._last) == _LINES_KEPT), *self._last]
+        if len(self._last) == _LINES_KEPT:
+            return [*self._first, "...", *self._last]
+        return [*self._first, *self._last]

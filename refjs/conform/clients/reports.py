@@ -141,8 +141,8 @@ class ClientReport:
 
 
 def _scenario_title_with_advice(outcome: Outcome) -> str:
-    advice = outcome.scenario.workload.advice
-    return outcome.scenario.title + f" {advice} has advice on this feature." * bool(advice)
+    title, advice = outcome.scenario.title, outcome.scenario.workload.advice
+    return f"{title} {advice} has advice on this feature." if advice else title
 
 
 def _excerpt_around_first_fault(lines: list[str]) -> list[str]:
@@ -151,4 +151,6 @@ def _excerpt_around_first_fault(lines: list[str]) -> list[str]:
         0, next((index - 1 for index, line in enumerate(lines) if " s FAULT " in line[:16]), len(lines) - _LINES_SHOWN)
     )
     rest = lines[start + _LINES_SHOWN :]
-    return [line[:_LINE_MAX] for line in (*lines[start : start + _LINES_SHOWN], *["..."] * bool(rest[3:]), *rest[-3:])]
+    if rest[3:]:
+        rest = ["...", *rest[-3:]]
+    return [line[:_LINE_MAX] for line in (*lines[start : start + _LINES_SHOWN], *rest)]

@@ -113,7 +113,8 @@ class Session:
                 raise FailedError(Harm.WRONG_RESULT, f"{step.op} said that something which exists was not found.")
             # Starting again after some messages have arrived would repeat them.
             is_final = app.is_fault_permanent or step.op == "stop" or (bool(app.received) and not step.expect)
-            app.raise_if_error_reported("closed", *["failed"] * is_final)
+            fatal_events = ("closed", "failed") if is_final else ("closed",)
+            app.raise_if_error_reported(*fatal_events)
             failures += result.event == "failed"
             if not app.has_fault and failures >= _HEALTHY_ATTEMPTS:
                 raise FailedError(

@@ -143,7 +143,7 @@ def describe_action(action: Action) -> str:
         subject=action.subject.removeprefix("$JS.API.").removeprefix("CONSUMER.MSG.NEXT.").replace(ACCOUNT, OWNER),
         count=action.count,
         body=body,
-        headers=f" with the headers {json.dumps(action.headers)}" * bool(action.headers),
+        headers=f" with the headers {json.dumps(action.headers)}" if action.headers else "",
         via="" if action.via is Via.OWNER else f" through the {action.via.value}",
     )
 
@@ -152,7 +152,9 @@ def describe_trace_actions(trace: ClusterTrace) -> list[str]:
     """Return an imperative phrase for the start of the cluster, and one for each action."""
     layout = trace.layout
     servers = ", ".join(f"{name} ({' '.join(tags)})" if tags else name for name, tags in layout.servers.items())
-    settings = [*layout.setup.describe_settings(), *["a leaf node"] * layout.has_leaf]
+    settings = list(layout.setup.describe_settings())
+    if layout.has_leaf:
+        settings.append("a leaf node")
     settings += [f"{name} {value}" for name in ("domain", "unique_tag") if (value := getattr(layout, name))]
     return [f"start the servers {servers} with {', '.join(settings)}", *map(describe_action, trace.actions)]
 

@@ -203,7 +203,9 @@ class Comparison:
     def _poll_stream_placements(self, action: Action, patience: Nanos) -> dict[str, Sequence[str]]:
         """Return the servers that the cluster under test has chosen for each stream."""
         target, overview = self._target, self.overview
-        names = [*overview.streams, *[action.subject.rpartition(".")[2]] * (action.name == "STREAM.CREATE")]
+        names = list(overview.streams)
+        if action.name == "STREAM.CREATE":
+            names.append(action.subject.rpartition(".")[2])
         requests = [(f"{API}STREAM.INFO.{name}", b"") for name in names]
         placements = dict(self._turns[-1].placements) if self._turns else {}
         end = target.servers.now() + patience
@@ -266,7 +268,8 @@ class Comparison:
     def _describe_cluster_state(self) -> str:
         overview = self.overview
         facts = [f"{len(overview.down)} down", f"{len(overview.killed)} killed"]
-        facts += ["no meta leader"] * (not overview.meta_leader)
+        if not overview.meta_leader:
+            facts.append("no meta leader")
         facts += [f"unanswered {name}" for name in sorted(self._unanswered)]
         for name, each in overview.streams.items():
             states = {"moving": each.is_moving, "short": len(each.peers) < each.config.num_replicas}

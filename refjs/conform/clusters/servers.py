@@ -236,8 +236,10 @@ class Processes(Servers):
 
     def start_all_servers(self) -> None:
         """Start all servers of the layout. Raise ``TargetError`` if one does not start."""
-        for name in [*self.tags, *[LEAF] * self.layout.has_leaf]:
+        for name in self.tags:
             self._launch_server(name)
+        if self.layout.has_leaf:
+            self._launch_server(LEAF)
         for server in self._servers.values():
             server.await_greeting()
 

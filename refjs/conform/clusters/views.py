@@ -141,8 +141,11 @@ class Viewer:
         return {name: page.get(name) for name in _JSZ_FIELDS if name != probe.ignored} | {"meta_cluster": meta}
 
     def _received_advisory_subjects(self) -> list[str]:
-        kinds = [*_CHANGES, *["LEADER_ELECTED"] * (self._action.name in _ELECTING)]
-        kinds += ["PAUSE"] * (self._action.name == "CONSUMER.PAUSE")  # A new leader may or may not repeat it.
+        kinds = list(_CHANGES)
+        if self._action.name in _ELECTING:
+            kinds.append("LEADER_ELECTED")
+        if self._action.name == "CONSUMER.PAUSE":  # A new leader may or may not repeat this advisory.
+            kinds.append("PAUSE")
         topics = [each.removeprefix(_ADVISORY).split(".") for each in self._operator.advisories]
         # The consumers of mirrors and sources have random names.
         wanted = [each for each in topics if each[1:2] and each[1] in kinds and len(each[-1]) == 1]

@@ -145,18 +145,25 @@ def _draw_repeated_connect(draft: Draft) -> str:
 def _draw_raw_protocol_operation(draft: Draft) -> str:
     sid, subject, payload = draft.pick("s", "s", "t", "é"), draft.pick(*_SUBJECTS), draft.pick("", "x", "a\r\nb", "%")
     size, block = len(payload.replace("%", PREFIX)), "NATS/1.0\r\nA: 1\r\n\r\n"
-    reply = [draft.pick(*_RESERVED_REPLIES) if draft.should_use_boundary(0.3) else "k%.b"] * draft.happens(0.3)
-    with_headers = ["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"
-    words, body = draft.pick(
-        (["SUB", _draw_subject_pattern(draft), sid], ""),
-        (["SUB", _draw_subject_pattern(draft), f"q{len(draft.steps)}", sid], ""),
-        (["UNSUB", sid, *[draft.pick("1", "2")] * draft.happens(0.5)], ""),
+    # Optional parts are drawn even if they stay unused. Skipping a draw would change the trace of every seed.
+    reply_subject = draft.pick(*_RESERVED_REPLIES) if draft.should_use_boundary(0.3) else "k%.b"
+    reply = [reply_subject] if draft.happens(0.3) else []
+    plain_pattern, queue_pattern = _draw_subject_pattern(draft), _draw_subject_pattern(draft)
+    max_messages = draft.pick("1", "2")
+    operations = [
+        (["SUB", plain_pattern, sid], ""),
+        (["SUB", queue_pattern, f"q{len(draft.steps)}", sid], ""),
+        (["UNSUB", sid, max_messages] if draft.happens(0.5) else ["UNSUB", sid], ""),
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
-        *[with_headers] * draft.has_feature(Option.HEADERS),
-        ([draft.pick("PING", "PONG")], ""),
-        *[(["CONNECT", _draw_repeated_connect(draft)], "")] * draft.has_feature("second CONNECT", 0.4),
-    )
+    ]
+    if draft.has_feature(Option.HEADERS):
+        operations.append((["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"))
+    operations.append(([draft.pick("PING", "PONG")], ""))
+    connect_options = _draw_repeated_connect(draft)
+    if draft.has_feature("second CONNECT", 0.4):
+        operations.append((["CONNECT", connect_options], ""))
+    words, body = draft.pick(*operations)
     if draft.should_use_boundary(0.25):
         return (
             draft.pick("FOO", "PUB", "SUB k%", "PUB k% x", "PUB k% -1", f"PUB k% {_MAX_PAYLOAD + 1}", "PUB k% 1\r\nxy")

@@ -91,15 +91,26 @@ def _draw_config(draft: Draft, name: str) -> Object:
     return _add_prerequisite_fields(draft, config)
 
 
+def _list_prerequisite_fields(config: Object) -> list[str]:
+    """Return the fields that the settings in ``config`` require."""
+    needed: list[str] = []
+    policy = str(config.get("deliver_policy"))
+    if policy in _NEEDED_BY_POLICY:
+        needed.append(_NEEDED_BY_POLICY[policy])
+    if policy == "last_per_subject" and "filter_subjects" not in config:
+        needed.append("filter_subject")
+    if config.get("priority_policy", "none") != "none":
+        needed.append("priority_groups")
+    if config.get("flow_control"):
+        needed.append("idle_heartbeat")
+    return needed
+
+
 def _add_prerequisite_fields(draft: Draft, config: Object) -> Object:
     """Add the fields that other fields need. A trace that does not depend on time must also start no short timer."""
     needed: list[str] = []
     if draft.happens(0.95):
-        policy = str(config.get("deliver_policy"))
-        needed += [_NEEDED_BY_POLICY[policy]] if policy in _NEEDED_BY_POLICY else []
-        needed += ["filter_subject"] * (policy == "last_per_subject" and "filter_subjects" not in config)
-        needed += ["priority_groups"] * (config.get("priority_policy", "none") != "none")
-        needed += ["idle_heartbeat"] * bool(config.get("flow_control"))
+        needed = _list_prerequisite_fields(config)
         if "filter_subject" in config and "filter_subjects" in config:
             del config[draft.pick("filter_subject", "filter_subjects")]
     config = {name: draw_value(draft, name, CONSUMER_CONFIG.fields[name]) for name in needed} | config
@@ -113,13 +124,18 @@ def _add_prerequisite_fields(draft: Draft, config: Object) -> Object:
     return config
 
 
+def _can_end_api_subject(filtered: str) -> bool:
+    """Return whether a request's subject stays valid with this filter at its end."""
+    return filtered.isascii() and " " not in filtered and ">." not in filtered and all(filtered.split("."))
+
+
 def _create_or_update_consumer(draft: Draft, name: str, config: Object, action: str) -> str:
     stream, subject = draft.stream_name, f"CONSUMER.CREATE.{draft.stream_name}.{name}"
     filtered = config.get("filter_subject")
     if "durable_name" in config and draft.happens(0.1):
         subject = f"CONSUMER.DURABLE.CREATE.{stream}.{name}"
-    elif isinstance(filtered, str) and filtered.isascii() and " " not in filtered and all(filtered.split(".")):
-        subject += f".{filtered}" * (">." not in filtered and draft.happens(0.5))
+    elif isinstance(filtered, str) and _can_end_api_subject(filtered) and draft.happens(0.5):
+        subject += f".{filtered}"
     body: Object = {"stream_name": stream, "config": config}
     body |= draw_fields(draft, consumer_requests.CREATE, 0.1, without=("stream_name", "config"))
     body |= {"action": action} if draft.happens(0.3) else {}
@@ -211,9 +227,8 @@ def pull(draft: Draft) -> None:
         return
     if host is not None and not host.consumer.num_pending and draft.happens(0.4):
         publish(draft)
-    body = draw_fields(
-        draft, table, 0.45, without=("batch", "idle_heartbeat", *_PRIORITY_FIELDS * (not draft.should_use_boundary()))
-    )
+    excluded = () if draft.should_use_boundary() else _PRIORITY_FIELDS
+    body = draw_fields(draft, table, 0.45, without=("batch", "idle_heartbeat", *excluded))
     body["batch"] = draw_value(draft, "batch", fields.INT)
     expires = body.get("expires")
     if isinstance(expires, int) and draft.has_feature("pull heartbeats", 0.3) and draft.happens(0.6):

@@ -110,16 +110,15 @@ def generate_trace(
     draft = Draft(seed, number, profile, fixed or {})
     operations = _enabled_operations(draft)
     count = draft.pick(*_LENGTHS) * (_LONGER if draft.has_feature(Option.LONG) else 1)
-    kills = [
-        draft.has_feature(Option.KILL),
-        *[draft.has_feature(Option.SECOND_KILL)] * draft.has_feature(Option.SECOND_RESTART),
-    ]
+    kills = [draft.has_feature(Option.KILL), draft.has_feature(Option.SECOND_KILL)]
+    if not draft.has_feature(Option.SECOND_RESTART):
+        kills.pop()
     restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has_feature(Option.RESTARTS) else []
     _add_setup_steps(draft)
     for position in range(count):
         if position in restarts:
             servers.restart(draft, kill=kills[restarts.index(position)])
-            draft.wait(streams.CONNECTED_MS * (streams.COPY in draft.existing_streams()))
+            draft.wait(streams.CONNECTED_MS if streams.COPY in draft.existing_streams() else 0)
             _request_all_state(draft)
         if draft.now < (_TIMED_DURATION_MAX if draft.is_timed or restarts else _DURATION_MAX):
             _add_random_operation(draft, operations)
@@ -170,7 +169,7 @@ def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
     has_jetstream = draft.has_feature(Option.JETSTREAM)
     draft.account = clients.OTHER_ACCOUNT if draft.has_feature(Option.ACCOUNTS) and draft.happens(0.25) else ""
     further = clients.CLIENTS if draft.has_feature(Option.CLIENTS) or not has_jetstream else ()
-    draft.client = draft.pick(*[""] * has_jetstream, *further)
+    draft.client = draft.pick("", *further) if has_jetstream else draft.pick(*further)
     existing = list(draft.existing_streams())
     draft.stream_name = draft.pick(existing[0], *existing) if existing and draft.happens(0.99) else "%S"
     operation = draft.chance.choices(operations, [each.weight for each in operations])[0]

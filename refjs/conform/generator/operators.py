@@ -84,7 +84,7 @@ class ActionGenerator:
                         limits=Limits(**limits, max_bytes_required=self._is_true_with_probability(0.03)),
                         tier=tier,
                     ),
-                    Account(name=IMPORTER, limits=None, imports=(api,) * (kind == "import")),
+                    Account(name=IMPORTER, limits=None, imports=(api,) if kind == "import" else ()),
                 )
             ),
             domain="hub" if kind == "leaf" or self._is_true_with_probability(0.2) else "",
@@ -129,14 +129,19 @@ class ActionGenerator:
     def _draw_entry_server_and_path(self, action: Action) -> Action:
         """Choose the server to which the client is connected, and the way that its request takes."""
         layout, ways = self.layout, [Via.OWNER]
-        ways += [Via.DOMAIN] * bool(layout.domain) + [Via.LEAF] * layout.has_leaf
-        ways += [Via.IMPORT] * (bool(layout.setup.accounts[-1].imports) and action.do is Verb.REQUEST)
+        if layout.domain:
+            ways.append(Via.DOMAIN)
+        if layout.has_leaf:
+            ways.append(Via.LEAF)
+        if layout.setup.accounts[-1].imports and action.do is Verb.REQUEST:
+            ways.append(Via.IMPORT)
         is_free = action.do in (Verb.REQUEST, Verb.PUBLISH, Verb.FETCH) and action.via is Via.OWNER
         via = self._random_choice(*ways) if is_free else action.via
         if action.json is not None and self._is_odd and self._is_true_with_probability(0.1) and not action.headers:
             bodies = [{}, {"peer": "unknown"}, {"placement": {"preferred": "x"}}]
-            # If the request names no server, the cluster may move any replica.
-            action = replace(action, json=self._random_choice(7, *bodies * (action.name != "ACCOUNT.STREAM.MOVE")))
+            if action.name == "ACCOUNT.STREAM.MOVE":
+                bodies = []  # If the request names no server, the cluster may move any replica.
+            action = replace(action, json=self._random_choice(7, *bodies))
         return replace(action, via=via, entry=self._chance.randrange(_SERVERS_MAX))
 
     def _make_api_request_action(
@@ -151,7 +156,9 @@ class ActionGenerator:
     def _draw_server_role(self) -> str:
         of_stream = [role + self._name for role in (actions.LEADER, actions.FOLLOWER)]
         others = [actions.META_LEADER, actions.META_FOLLOWER, actions.OUTSIDER + self._name]
-        return self._random_choice(*of_stream, *of_stream, *others, *[actions.ABSENTEE] * 2 * bool(self._state.down))
+        if self._state.down:
+            others += [actions.ABSENTEE, actions.ABSENTEE]
+        return self._random_choice(*of_stream, *of_stream, *others)
 
     def _draw_replica_count(self) -> int:
         return self._random_choice(3, 3, 4) if self._is_in_memory else self._random_choice(1, 1, 2, 2, 3, 3, 3, 3, 4, 5)
@@ -317,10 +324,9 @@ class ActionGenerator:
             }
             yield from [self._make_api_request_action(f"ACCOUNT.STREAM.MOVE.{path}", body, role, Via.SYSTEM)] * 4
         is_moving = self._current_stream is not None and self._current_stream.is_moving
-        yield from [self._make_api_request_action(f"ACCOUNT.STREAM.CANCEL_MOVE.{path}", via=Via.SYSTEM)] * (
-            1 + 4 * is_moving
-        )
-        yield from [self._make_api_request_action(f"STREAM.CANCEL_MOVE.{self._name}")] * (1 + 4 * is_moving)
+        weight = 5 if is_moving else 1
+        yield from [self._make_api_request_action(f"ACCOUNT.STREAM.CANCEL_MOVE.{path}", via=Via.SYSTEM)] * weight
+        yield from [self._make_api_request_action(f"STREAM.CANCEL_MOVE.{self._name}")] * weight
 
     def _cannot_move_to_dead_server(self) -> bool:
         """Return whether nats-server cannot choose a dead server as the stream's new home."""

@@ -92,7 +92,8 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
         if not draft.config.get(setting):
             odds = 0.05 if setting else 0.8 if draft.has_feature(f"frequent {name}", 0.3) else 0.3
             usual = 0.4 if name in _OF_COUNTERS and "Nats-Incr" in headers else 0.12
-            odds *= values.is_field_enabled(draft, name, name, _ENABLED.get(name, usual))
+            if not values.is_field_enabled(draft, name, name, _ENABLED.get(name, usual)):
+                odds = 0.0
         if odds and draft.happens(odds):
             spelling = draft.pick(name.lower(), f"X-{name}", f"{name}-X") if draft.should_use_boundary() else name
             headers[spelling] = draft.pick(*_ODD_VALUES) if draft.should_use_boundary(0.15) else draw(draft, subject)
@@ -129,7 +130,12 @@ def _publish_with_random_headers(
         and draft.happens(0.45)
     ):
         extra = {**_draw_expected_last_headers(draft, subject), **extra}
-    odds = 0.4 if draft.config.get("allow_msg_schedules") else 0.15 * draft.has_feature("schedules in batches", 0.1)
+    if draft.config.get("allow_msg_schedules"):
+        odds = 0.4
+    elif draft.has_feature("schedules in batches", 0.1):
+        odds = 0.15
+    else:
+        odds = 0.0
     if is_batched and draft.profile.api_level > 1 and draft.happens(odds):
         extra = {**extra, **_draw_schedule_headers(draft, subject, _DISTANT)}
     headers = {**_draw_headers(draft, subject, HEADERS), **extra}
@@ -183,7 +189,8 @@ def _next_batch_id_and_sequences(draft: Draft, kind: str) -> list[tuple[str, int
     """Return the ID and the batch sequence of the next messages of a batch, and whether each one commits it."""
     notes = draft.notes_of_kind(f"{kind} {draft.stream_name}")
     name, sequence = (str(notes.pop()), int(str(notes.pop()))) if notes else (f"b{len(draft.steps)}", 0)
-    sequence *= not (sequence and draft.happens(0.15))  # The client starts its open batch again.
+    if sequence and draft.happens(0.15):
+        sequence = 0  # The client starts its open batch again.
     count, commits, messages = draft.pick(1, 2, 2, 3, 4), draft.happens(0.8), list[tuple[str, int, bool]]()
     for number in range(1, count + 1):
         sequence += 1 if draft.happens(0.94) else draft.pick(0, 2)

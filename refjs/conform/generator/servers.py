@@ -64,11 +64,14 @@ def _draw_user_with_permissions(draft: Draft, client: str) -> User:
 
 def _set_random_client_limit(draft: Draft, account: Account) -> Account:
     """Set one limit. After a restart all clients connect at once, so chance would decide which one is refused."""
-    return draft.pick(
+    choices = [
         replace(account, max_subscriptions=draft.pick(2, 4)),
         replace(account, max_payload=draft.pick(5, 20, 512)),
-        *[replace(account, max_connections=draft.pick(2, 3))] * (not draft.has_feature(Option.RESTARTS)),
-    )
+    ]
+    max_connections = draft.pick(2, 3)  # Skipping this draw would change the trace of a seed.
+    if not draft.has_feature(Option.RESTARTS):
+        choices.append(replace(account, max_connections=max_connections))
+    return draft.pick(*choices)
 
 
 def restart(draft: Draft, *, kill: bool) -> None:

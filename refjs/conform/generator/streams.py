@@ -134,7 +134,11 @@ def create_stream(draft: Draft) -> None:
     """Create a stream that does not exist, or repeat the request for one that does."""
     # A stream on the subjects of an imported service would race with that service for the first reply.
     has_second = draft.has_feature("second stream", 0.25) and not draft.notes_of_kind(IMPORTED_SERVICES)
-    names = ["%S", *[COPY] * draft.has_feature(Option.COPIES), *["%T"] * has_second]
+    names = ["%S"]
+    if draft.has_feature(Option.COPIES):
+        names.append(COPY)
+    if has_second:
+        names.append("%T")
     missing = [name for name in names if name not in draft.existing_streams()]
     draft.stream_name = missing[0] if missing else draft.stream_name
     is_repeated = not missing and bool(draft.config) and draft.happens(0.6)
@@ -167,7 +171,8 @@ def _draw_config_update(draft: Draft) -> Object:
 def delete_stream(draft: Draft) -> None:
     """Delete a stream."""
     draft.ask(f"STREAM.DELETE.{draft.stream_name}", {"a": 1} if draft.should_use_boundary() else None, "delete")
-    draft.notes_of_kind("deleted copies").extend([COPY] * (draft.stream_name == COPY))
+    if draft.stream_name == COPY:
+        draft.notes_of_kind("deleted copies").append(COPY)
 
 
 def _send_stream_request(draft: Draft, endpoint: str, table: fields.Struct, probability: float, kind: str) -> str:

@@ -260,11 +260,14 @@ def draw_boundary(draft: Draft, name: str, kind: Kind) -> Json:
     """Return a value at the edge of the field's type, or just outside it."""
     choices: list[Json] = [None, draft.pick("x", 1.5, [0], {"x": 1})]
     if kind is fields.DURATION:
-        # A shorter valid duration would make the server fire its timer without a pause.
-        choices += [0, -1, _CENTURY, 1 << 63, *[99 * MILLISECOND] * draft.is_timed]
+        choices += [0, -1, _CENTURY, 1 << 63]
+        if draft.is_timed:
+            # A shorter valid duration would make the server fire its timer without a pause.
+            choices.append(99 * MILLISECOND)
     elif isinstance(kind, fields.Integer):
-        # Whether a server can reserve a huge size depends on its machine.
-        choices += [0, 0, -1, -2, kind.low, kind.low - 1, kind.high + 1, *[kind.high // 2] * (name != "max_bytes")]
+        choices += [0, 0, -1, -2, kind.low, kind.low - 1, kind.high + 1]
+        if name != "max_bytes":  # Whether a server can reserve a huge size depends on its machine.
+            choices.append(kind.high // 2)
     elif isinstance(kind, fields.Word):
         choices += ["", "unknown", draft.pick(*kind.words).upper()]
     elif isinstance(kind, fields.Text):

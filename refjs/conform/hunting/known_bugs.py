@@ -52,7 +52,8 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def describe(self) -> str:
         """Return the sentence with which a report lists the difference."""
-        return f"{self.title} ({self.id}{', an intended difference' * self.intended})"
+        remark = ", an intended difference" if self.intended else ""
+        return f"{self.title} ({self.id}{remark})"
 
     def explains_symptom(self, trace: Trace, symptom: str) -> bool:
         """Return whether the bug can cause ``symptom`` in ``trace``."""
@@ -92,10 +93,9 @@ def find_matching_bug(finding: Finding, *, is_shrunk: bool = False) -> KnownBug 
     """
     if not finding.nats_release:
         return None
-    bugs, symptom = (
-        [*bugs_fixed_after(finding.nats_release) * is_shrunk, *load_known_bugs()],
-        " ".join(difference_signature(finding)),
-    )
+    fixed_later = bugs_fixed_after(finding.nats_release) if is_shrunk else []
+    bugs = [*fixed_later, *load_known_bugs()]
+    symptom = " ".join(difference_signature(finding))
     symptoms = (symptom, *_CONTENTS) if is_shrunk and _OF_CONTENTS.search(symptom) else (symptom,)
     return next((bug for each in symptoms for bug in bugs if bug.explains_symptom(finding.trace, each)), None)
 

@@ -204,7 +204,10 @@ def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:
         if step.at - before > _PACE:
             yield _Edit(index, _GAP)
         if isinstance(step, Request):
-            yield from [_Edit(index, _SIZE)] * (step.repeat > 1) + [_Edit(index, _COPIES)] * (step.copies > 1)
+            if step.repeat > 1:
+                yield _Edit(index, _SIZE)
+            if step.copies > 1:
+                yield _Edit(index, _COPIES)
             yield from (_Edit(index, _HEADER, (name,)) for name in step.headers)
             yield from (_Edit(index, _KEY, path) for path in _removable_json_paths(step.json))
     if any(step.client for step in trace.steps) and not any(isinstance(step, _OF_CLIENTS) for step in trace.steps):

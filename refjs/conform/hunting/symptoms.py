@@ -130,9 +130,11 @@ def _extract_step_features(step: Step) -> Iterator[str]:
     if isinstance(step, Connect):
         yield from (f"{name} {option}={value}" for option, value in step.options.items())
     elif isinstance(step, Request):
-        yield from [f"{name} fast batch"] * step.lane.endswith("$FI")
+        if step.lane.endswith("$FI"):
+            yield f"{name} fast batch"
         yield from (f"{name} {header}" for header in step.headers)
-        yield from [f"{name} text"] * (name != PUBLISH and step.json is None)
+        if name != PUBLISH and step.json is None:
+            yield f"{name} text"
         yield from (f"{name} {member}" for member in json_field_paths(step.json))
     elif isinstance(step, Subscribe) and step.queue:
         yield f"{name} queue"
@@ -155,8 +157,10 @@ def json_field_paths(value: Json, path: str = "") -> Iterator[str]:
             yield f"{path}{name}={given}"
         else:
             yield f"{path}{name}"
-            yield from [f"{path}{name}=negative"] * (isinstance(given, int) and given < 0)
-            yield from [f"{path}{name}=null"] * (given is None or (isinstance(given, list) and None in given))
+            if isinstance(given, int) and given < 0:
+                yield f"{path}{name}=negative"
+            if given is None or (isinstance(given, list) and None in given):
+                yield f"{path}{name}=null"
 
 
 def _describe_diff_without_numbers(ours: Json, theirs: Json) -> str:

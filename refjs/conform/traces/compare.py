@@ -302,8 +302,9 @@ def _format_relative_time(time: Nanos | None, began: Nanos, text: str) -> str:
 def _account_usage(value: dict[str, Json], *, is_shared: bool) -> None:
     """Remove the account's API counters, and also its usage figures if other traces share the account."""
     if value.get("type") == "io.nats.jetstream.api.v1.account_info_response":
-        for key in ("memory", "storage", "reserved_memory", "reserved_storage", "streams", "consumers") * is_shared:
-            value.pop(key, None)
+        if is_shared:
+            for key in ("memory", "storage", "reserved_memory", "reserved_storage", "streams", "consumers"):
+                value.pop(key, None)
         value.pop("api", None)
 
 

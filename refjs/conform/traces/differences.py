@@ -108,7 +108,8 @@ def find_unmatched_messages(ours: Sequence[Json], theirs: Sequence[Json]) -> lis
         left = Counter(map(serialize_without_times, others))
         for each in sorted(messages, key=lambda each: arrival_time_ms(each) or 0):
             left[serialize_without_times(each)] -= 1
-            unmatched += [each] * (left[serialize_without_times(each)] < 0)
+            if left[serialize_without_times(each)] < 0:
+                unmatched.append(each)
     return unmatched
 
 

@@ -502,7 +502,8 @@ class Player:
                     info = json.loads(event.json)
                     self.recording.server_names[str(info.get("server_name"))] = None
                     self.recording.release = str(info.get("version", ""))
-                    self.recording.nats_release = self.recording.release * str(info.get("go")).startswith("go1.")
+                    is_written_in_go = str(info.get("go")).startswith("go1.")
+                    self.recording.nats_release = self.recording.release if is_written_in_go else ""
                     self.recording.needs_login = bool(info.get("auth_required"))
                 case _:
                     self._record_connection_event(connection, "+OK", now)

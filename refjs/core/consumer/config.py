@@ -223,7 +223,8 @@ def filters_of(config: ConsumerConfig) -> list[str]:
 def _check_pedantic_mode_rules(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
     """Return a pedantic-mode error for the first field that would need a silent correction (CON-CFG-031)."""
     limits = stream.consumer_limits
-    ack_wait = config.ack_wait or ACK_WAIT_DEFAULT_NS * (config.ack_policy in {AckPolicy.EXPLICIT, AckPolicy.ALL})
+    default_ack_wait = ACK_WAIT_DEFAULT_NS if config.ack_policy in {AckPolicy.EXPLICIT, AckPolicy.ALL} else 0
+    ack_wait = config.ack_wait or default_ack_wait
     corrections = (
         ("max_deliver must be set to -1", config.max_deliver < -1),
         ("max_waiting must not be negative", config.max_waiting < 0),

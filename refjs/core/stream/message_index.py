@@ -410,11 +410,10 @@ class MessageIndex:
                 elif page.changes:  # Only a loaded page is written again.
                     self._load_rows(number, page)
             except LostBodyError:
-                lost.append(
-                    LostPage(
-                        number, UNKNOWN if is_old else page.presence_bitmap(), page.lowest * (not is_old), page.highest
-                    )
-                )
+                if is_old:
+                    lost.append(LostPage(number, UNKNOWN, 0, page.highest))
+                else:
+                    lost.append(LostPage(number, page.presence_bitmap(), page.lowest, page.highest))
                 self.count -= self._pages.pop(number).count
         return lost
 

@@ -321,8 +321,9 @@ def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bo
         return [Decision("replicas_down", said, "CLU-RD-004", change)]
     if not replicas.peers:
         return []
-    # A server that answers without a leader may omit itself from the replicas.
-    peers = [*replicas.peers, *[""] * (len(replicas.peers) < config.num_replicas and not replicas.leader)]
+    peers = list(replicas.peers)
+    if len(peers) < config.num_replicas and not replicas.leader:
+        peers.append("")  # A server that answers without a leader may omit itself from the replicas.
     lost = explain_lost_quorum(config.name, peers, [each for each in peers if each not in replicas.offline])
     if lost or replicas.leader:
         return lost

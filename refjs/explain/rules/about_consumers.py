@@ -177,7 +177,9 @@ class ConsumerState:
             "has acknowledged. "
         )
         longest = max([consumer.ack_wait, *self._config.backoff])
-        wait = "up to " * (longest > consumer.ack_wait) + describe_duration(longest)
+        wait = describe_duration(longest)
+        if longest > consumer.ack_wait:
+            wait = f"up to {wait}"
         hold_fewer = self._advise_holding_fewer_messages()
         change = f"Acknowledge each message, {hold_fewer}, and send a nak for the rest before stopping."
         if not consumer.delivered_at or consumer.seen_at - consumer.delivered_at <= longest:
@@ -299,15 +301,15 @@ class ConsumerState:
         others = [
             each for each in self._stream.message_counts_by_subject() if not consumer.filter_matches_subject(each)
         ]
+        if not others:
+            return []
         said = (
             f"The filter of consumer {self._name} ({self._format_filters()}) excludes the stored messages on "
             f"{join_first_few(map(backtick, others))}."
         )
         if "consumer_updated" in self._latest:
             said += " A client has updated the consumer, and all clients that use its name share the new settings."
-        return [Decision("partly_filtered", said, "CON-POS-009", "Widen the filter, or use another consumer.")] * bool(
-            others
-        )
+        return [Decision("partly_filtered", said, "CON-POS-009", "Widen the filter, or use another consumer.")]
 
     def _explain_missed_message(self) -> list[Decision]:
         """Describe the latest matching message that the stream dropped before the consumer could deliver it."""
@@ -392,10 +394,11 @@ class ConsumerState:
                 f"({join_first_few(f'`{each}`' for each in clients)})."
             )
             return [Decision("shared", said, "CON-PUL-012", change)]
+        if waiting <= 1:
+            return []
         said = f"Consumer {self._name} divides its messages among several readers."
-        return [
-            Decision("shared", said, "CON-PUL-012", change).mark_as_inferred(f"{waiting:,} pull requests are waiting.")
-        ] * (waiting > 1)
+        evidence = f"{waiting:,} pull requests are waiting."
+        return [Decision("shared", said, "CON-PUL-012", change).mark_as_inferred(evidence)]
 
     def _format_filters(self) -> str:
         return join_first_few(map(backtick, self._consumer.filters))

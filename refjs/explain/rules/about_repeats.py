@@ -212,7 +212,9 @@ def explain_reused_id(
         if gap >= window
         else "the server had forgotten the ID"
     )
-    said = f"The ID {shown_id} was stored {'at least ' * is_partial}"
+    said = f"The ID {shown_id} was stored "
+    if is_partial:
+        said += "at least "
     if seqs[2:]:
         said += f"{len(seqs):,} times, as messages {join_first_few(seqs)}. The first and the last"
     else:

@@ -29,17 +29,22 @@ def duplicate_window_command(stream: StreamFacts, span: Nanos) -> str:
     return "" if stream.config.max_age else stream_edit_command(stream, f"--dupe-window={format_duration(window)}")
 
 
+def _format_doubled_limit(flag: str, limit: int) -> str:
+    """Return the flag that doubles a limit, or an empty string if the limit is not set."""
+    return f"{flag}={2 * limit}" if limit > 0 else ""
+
+
 def stream_fix_command(cause: str, stream: StreamFacts) -> str:
     """Return the command for a cause that lies in a stream's settings, or an empty string."""
     config = stream.config
     if cause == "delete_markers":
         return format_command("kv compact", [config.name.removeprefix("KV_")])
-    per_subject = f"--max-msgs-per-subject={2 * config.max_msgs_per_subject}" * (config.max_msgs_per_subject > 0)
+    per_subject = _format_doubled_limit("--max-msgs-per-subject", config.max_msgs_per_subject)
+    max_age = format_duration(max(2 * config.max_age, 3600 * SECOND))
     flag = {
-        "removed_by_max_age": f"--max-age={format_duration(max(2 * config.max_age, 3600 * SECOND))}"
-        * (config.max_age > 0),
-        "removed_by_max_msgs": f"--max-msgs={2 * config.max_msgs}" * (config.max_msgs > 0),
-        "removed_by_max_bytes": f"--max-bytes={2 * config.max_bytes}" * (config.max_bytes > 0),
+        "removed_by_max_age": f"--max-age={max_age}" if config.max_age > 0 else "",
+        "removed_by_max_msgs": _format_doubled_limit("--max-msgs", config.max_msgs),
+        "removed_by_max_bytes": _format_doubled_limit("--max-bytes", config.max_bytes),
         "removed_by_max_msgs_per_subject": per_subject,
         "subject_full": per_subject,
         "message_size_limit": f"--max-msg-size={2 * config.max_msg_size}",
@@ -62,14 +67,14 @@ def consumer_fix_command(cause: str, stream: StreamFacts, consumer: ConsumerFact
         return format_command(
             "consumer add", [names[0], f"{names[1]}-all"], "--pull", "--deliver=all", *flags, "--defaults"
         )
-    wait = f"--wait={format_duration(max(2 * consumer.ack_wait, 30 * SECOND))}" * (not config.backoff)
+    wait = "" if config.backoff else f"--wait={format_duration(max(2 * consumer.ack_wait, 30 * SECOND))}"
     threshold = format_duration(max(2 * config.inactive_threshold, 3600 * SECOND))
     flag = {
         "max_ack_pending": f"--max-pending={2 * config.max_ack_pending}",
-        "max_deliver": f"--max-deliver={2 * config.max_deliver}" * (config.max_deliver > 0),
+        "max_deliver": _format_doubled_limit("--max-deliver", config.max_deliver),
         "late_ack": wait,
         "batch_too_large": wait,
-        "short_duration": wait * (0 < consumer.ack_wait < SECOND),
+        "short_duration": wait if 0 < consumer.ack_wait < SECOND else "",
         "headers_only": "--no-headers-only",
         "expires_when_idle": f"--inactive-threshold={threshold}",
     }.get(cause)

@@ -79,15 +79,20 @@ class Finding:
 
     def describe_frequency(self) -> str:
         """Say how often the failure recurs, and how far the plan was shrunk."""
-        sentences = [
-            "The failure recurred in {} of {} replays.".format(*self.replays) * bool(self.replays[1]),
-            "The script reproduced it in {} of {} attempts.".format(*self.script_runs) * bool(self.script_runs[1]),
-            "The failure recurred with a larger plan." * (self.has_recurred and not self.replays[0]),
-            "This plan was not replayed." * (not self.replays[1]),
-            "The cluster had played other plans before." * (not self.trial.is_cluster_new),
-            "The plan may have steps that the failure does not need." * (not self.is_shrunk),
-        ]
-        return " ".join(filter(None, sentences))
+        sentences = []
+        if self.replays[1]:
+            sentences.append("The failure recurred in {} of {} replays.".format(*self.replays))
+        if self.script_runs[1]:
+            sentences.append("The script reproduced it in {} of {} attempts.".format(*self.script_runs))
+        if self.has_recurred and not self.replays[0]:
+            sentences.append("The failure recurred with a larger plan.")
+        if not self.replays[1]:
+            sentences.append("This plan was not replayed.")
+        if not self.trial.is_cluster_new:
+            sentences.append("The cluster had played other plans before.")
+        if not self.is_shrunk:
+            sentences.append("The plan may have steps that the failure does not need.")
+        return " ".join(sentences)
 
     def replay_and_shrink(self) -> Rounds:
         """Replay the failure, shrink its plan if it recurs and is not known, and measure the result."""

@@ -48,7 +48,9 @@ def generate_setup(rng: Rng) -> Setup:
 
 def generate_real_plan(rng: Rng, setup: Setup, stream: str = "S1", *, can_upgrade: bool) -> Plan:
     """Return a plan that a correct cluster survives. ``stream`` is the name of its main stream."""
-    sequences = (*_SEQUENCES, *(_generate_upgrade,) * 4 * can_upgrade)
+    sequences = list(_SEQUENCES)
+    if can_upgrade:
+        sequences += [_generate_upgrade] * 4
     while True:
         # Known first leaders give the named servers the same roles in each replay.
         steps: Steps = [f.HandOver(_FIRST_FAULT_MS // 2, 0, stream, to="n1")]

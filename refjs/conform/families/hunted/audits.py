@@ -122,7 +122,8 @@ def _derive_state_audit_case(case: Case, ending: str, kills: Sequence[bool]) -> 
         if index == middle:
             add_idle_restart_steps(trace, kill=kills[0])
             delay = trace.now - step.at
-        delay += _PAUSE * bool(kills)
+        if kills:
+            delay += _PAUSE
         trace.now = step.at + delay
         trace.add(replace(step, at=trace.now))
     requests = [step for step in steps if isinstance(step, Request)]
@@ -131,7 +132,8 @@ def _derive_state_audit_case(case: Case, ending: str, kills: Sequence[bool]) -> 
     _add_state_read_requests(trace, requests)
     for subject in list(dict.fromkeys(step.subject for step in requests if _is_publish(step)))[:2]:
         trace.publish(subject, "next", "audit")
-    trace.wait(3 * _PAUSE * bool(kills))
+    if kills:
+        trace.wait(3 * _PAUSE)
     for consumer in _consumer_names(requests) if kills else ():
         trace.ask(f"CONSUMER.MSG.NEXT.{consumer}", {"no_wait": True}, "audit")
     _add_state_read_requests(trace, requests)

@@ -118,7 +118,7 @@ def _feature_pair_case(pair: tuple[str, str], storage: str, *, is_batch: bool) -
         info(trace)
     way = "An atomic batch" if is_batch else "A stream"
     name = f"mixtures/{'batch' if is_batch else 'single'}/{pair[0]}/{pair[1]}"
-    rules = ("STR-BAT-001",) * is_batch + (first.rule, second.rule)
+    rules = ("STR-BAT-001", first.rule, second.rule) if is_batch else (first.rule, second.rule)
     return trace.case(name, f"{way} combines {pair[0]} with {pair[1]}.", *rules)
 
 

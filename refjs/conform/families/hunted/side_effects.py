@@ -162,5 +162,7 @@ def _build_side_effect_case(request: _Request, storage: str, retention: str, *, 
     trace.request_stream_info()
     info(trace)
     later = ", even after a kill" if kill else ""
-    name = f"side-effects/{request.name}/{storage}/{retention}{'/kill' * kill}"
+    name = f"side-effects/{request.name}/{storage}/{retention}"
+    if kill:
+        name += "/kill"
     return trace.case(name, f"Nothing else changes after {request.name}{later}.", request.rule)
