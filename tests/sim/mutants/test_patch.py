@@ -55,7 +55,7 @@ def without_prose(module: str) -> bytes:
 
 @cache
 def words_of_the_core() -> frozenset[str]:
-    files = module_path("refjs.support.core_build").parent.glob("[!m]*/**/*.py")
+    files = module_path("refjs.__init__").parent.glob("[!m]*/**/*.py")
     return frozenset(word for file in files for word in re.findall(r"(?:\.|def )(\w+)", file.read_text()))
 
 
