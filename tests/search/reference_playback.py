@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, Final
 
 from refjs.conform.link import Link
 from refjs.conform.traces.play import await_pongs, receive_for_players, restart_server, send_step
@@ -18,12 +18,15 @@ from refjs.core.wire.client import PING, MsgReceived
 from refjs.support.frames import decode_utf8_lossless
 from tests.search.reference_account import Publish
 
+_PING_INTERVAL: Final = 24 * 3600 * SECOND
+"""The judge waits for months if a schedule is far ahead. A PING every two minutes would take most of its time."""
+
 
 class Playback:
     """A standalone core in virtual time, with the trace's clients and one more client that inspects the state."""
 
     def __init__(self, trace: Trace) -> None:
-        self._server = LocalServer(DEFAULT, has_disk=has_restarts(trace))
+        self._server = LocalServer(DEFAULT, has_disk=has_restarts(trace), ping_interval=_PING_INTERVAL)
         self._connect(self._server.link, Player(trace, PREFIX), 0)
 
     def _connect(self, link: Link, player: Player, ahead: int) -> None:

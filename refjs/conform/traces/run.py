@@ -90,8 +90,9 @@ def raw_refjs_recording(trace: Trace, prefix: str, profile: Profile = DEFAULT) -
 class LocalServer:
     """A refjs broker in this process that a trace can restart and configure."""
 
-    def __init__(self, profile: Profile, *, has_disk: bool) -> None:
+    def __init__(self, profile: Profile, *, has_disk: bool, ping_interval: Nanos = 0) -> None:
         self._profile = profile
+        self._ping_interval = ping_interval or BrokerOptions().ping_interval
         self._disk = MemoryDisk() if has_disk else None
         self._setup = Setup()
         self._starts = 0
@@ -101,6 +102,7 @@ class LocalServer:
     def _start_broker(self, now: Nanos) -> Broker:
         security, bounds = security_config_of(self._setup), jetstream_server_limits(self._setup)
         options = BrokerOptions(server_name="refjs", profile=self._profile, security=security, bounds=bounds)
+        options.ping_interval = self._ping_interval
         self._starts += 1
         self.broker = Broker(options, now=now, seed=self._starts, disk=self._disk)
         return self.broker
