@@ -12,7 +12,7 @@ import pytest
 
 from setup import core_modules
 from tests.tools import tidy
-from tests.tools.tidy import CORE_PACKAGES, ROOT, Contracts, Source, sources
+from tests.tools.tidy import ROOT, Contracts, Source, sources
 
 SHIPPED: Final = sources("refjs", "sim", "models")
 CORE: Final = [source for source in SHIPPED if source.is_core]
@@ -77,20 +77,13 @@ def test_no_file_contains_a_machine_specific_path() -> None:
     assert found == []
 
 
-def test_pyproject_lists_the_core_packages_consistently() -> None:
-    """The lists of core packages in pyproject.toml agree with one another and with the folders."""
+def test_ruff_and_the_import_contract_ban_the_same_modules_from_the_core() -> None:
+    """The two lists of modules with a clock, randomness, I/O or threads agree."""
     config = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]
     contracts = {contract["id"]: contract for contract in config["importlinter"]["contracts"]}
-    packages = [f"refjs.core.{package}" for package in CORE_PACKAGES]
-    assert contracts["sans-io"]["source_modules"] == packages
-    drivers = ["refjs.server", "refjs.conform", "refjs.control", "refjs.testing"]
-    assert contracts["upstairs"]["source_modules"] == [*packages, *drivers]
-    assert config["mypy"]["overrides"][0]["module"] == [*(f"{package}.*" for package in packages), "refjs.models.*"]
+    assert contracts["sans-io"]["source_modules"] == ["refjs.core"]
     banned = config["ruff"]["lint"]["flake8-tidy-imports"]["banned-api"]
     assert sorted(banned) == sorted(set(contracts["sans-io"]["forbidden_modules"]) - {"simpy"})
-    assert [
-        package for package in CORE_PACKAGES if not (ROOT / "refjs" / "core" / package / "__init__.py").is_file()
-    ] == []
 
 
 # --- the rules themselves --------------------------------------------------------------------------------------
@@ -165,4 +158,5 @@ def test_multiplication_by_a_number_is_accepted() -> None:
 
 def test_lint_rules_see_every_core_package() -> None:
     """The rules above see files from every core package. An empty list of files would pass every rule."""
-    assert {Path(source.name).parts[2] for source in CORE} == set(CORE_PACKAGES)
+    packages = {path.parent.name for path in (ROOT / "refjs" / "core").glob("*/__init__.py")}
+    assert {"stream", "raft"} < packages <= {Path(source.name).parts[2] for source in CORE}

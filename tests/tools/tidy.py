@@ -15,24 +15,6 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
-CORE_PACKAGES: Final = (
-    "types",
-    "subject",
-    "errors",
-    "wire",
-    "storage",
-    "stream",
-    "consumer",
-    "raft",
-    "account",
-    "api_json",
-    "replica",
-    "engine",
-    "jetstream",
-    "broker",
-    "cluster",
-)
-_CORE_PREFIXES: Final = tuple(f"refjs.core.{package}." for package in CORE_PACKAGES)
 FUNCTION_LINES_MAX: Final = 60
 FILE_LINES_MAX: Final = 800
 
@@ -70,8 +52,8 @@ class Source:
 
     @property
     def is_core(self) -> bool:
-        """Whether the file belongs to the deterministic core."""
-        return any(self.name.startswith(f"refjs/core/{package}/") for package in CORE_PACKAGES)
+        """Whether the file belongs to the deterministic core. ``lazy_dataclass`` only generates its methods."""
+        return self.name.startswith("refjs/core/") and self.name != "refjs/core/lazy_dataclass.py"
 
     def complaint(self, node: ast.AST, text: str) -> str:
         """Return ``text`` prefixed with the location of ``node``, in the form that editors understand."""
@@ -289,7 +271,7 @@ def heirs(source: Source) -> Iterator[str]:
     core = {
         alias.asname or alias.name
         for node in source.nodes
-        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith(_CORE_PREFIXES)
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("refjs.core.")
         for alias in node.names
     }
     for node in _classes(source):
