@@ -11,7 +11,7 @@ QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/
 # A failed test with real servers is rerun (tests/conftest.py). In CI, the sixth rerun fails the check.
 RERUNS := $(if $(CI),--max-suite-reruns=5)
 
-.PHONY: help demo test test-more quick lint format types types-all imports interop matrix matrix-check bench wheel compiled \
+.PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check bench wheel compiled \
 	determinism nightly search mutants notebooks package-check readme-check constraints clean
 .DEFAULT_GOAL := help
 
@@ -22,11 +22,15 @@ help: ## | list the targets
 demo: $(DEMO) ## 1 min | show the server, the simulator and the conformance suite
 	@$(BIN)/refjs demo
 
-test: $(CURRENT) ## 8 min | run the test suite; needs only Python and make
-	@$(TESTS) $(RERUNS) -m "not long and not slow and not interop"
+test: $(CURRENT) ## 3 min | run the fast tests and one complete run of each area; needs only Python and make
+	@$(TESTS) $(RERUNS) -m fast
+	@echo "These were the fast tests. make test-all also runs the rest."
 
-test-more: $(CURRENT) ## | run the long tests, the comparisons with nats-server, and those that use optional tools (Go, SPIN, Node.js)
-	@$(TESTS) $(RERUNS) --durations=20 -m "(long or peer or needs) and not slow and not interop"
+test-more: $(CURRENT) ## | run the tests that make test leaves out, including those that use nats-server or optional tools
+	@$(TESTS) $(RERUNS) --durations=20 -m "not fast and not slow and not interop"
+
+test-all: $(CURRENT) ## | run the tests of both test and test-more; WRITE=1 updates tests/durations.txt
+	@$(TESTS) $(RERUNS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets
 	@HYPOTHESIS_PROFILE=quick REFJS_GROUP_TRACES=12 $(TESTS) -q -m "not long and not slow and not flaky" $(QUICK)
@@ -59,8 +63,8 @@ matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover 
 matrix-check: $(CURRENT)
 	@$(BIN)/python -m tests.tools.matrix --check
 
-compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there
-	@$(BIN)/python -m benchmarks.compile_core --test
+compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there; WHEEL=FILE takes the core from a wheel
+	@$(BIN)/python -m benchmarks.compile_core --test $(if $(WHEEL),--wheel "$(WHEEL)")
 
 determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed or the Python version
 	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
@@ -82,8 +86,8 @@ wheel: $(CURRENT) ## | build dist/*.whl with the compiled core
 bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
 	@$(BIN)/python -m benchmarks
 
-nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART="tests/sim" selects a part
-	@HYPOTHESIS_PROFILE=nightly $(TESTS) -q -m "not interop" $(PART)
+nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
+	@$(BIN)/python -m tests.tools.nightly $(PART)
 
 search: $(CURRENT) ## | give new random traces to the reference, the simulator, the storage judges and nats-server for ten minutes, and save failures in build/search
 	@$(BIN)/python -m tests.search $(SEARCH)
@@ -116,14 +120,21 @@ endef
 
 # Prints a dot every second until the recipe line ends.
 DOTS := (while sleep 1; do printf .; done) & trap "kill $$!; echo" EXIT; trap "exit 130" INT TERM
-# --no-compile saves time, because most installed modules are never imported.
-INSTALL := REFJS_CORE=python $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -c constraints.txt -e
+PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
+# $(call INSTALL,EXTRA).  uv installs in a fraction of pip's time.  It ignores pip's settings, so pip does the work if
+# those name an index, or if uv fails.  --no-compile saves time, because most installed modules are never imported.
+define INSTALL
+{ ! $(BIN)/python -m pip config list | grep -q index && \
+  { [ -x $(BIN)/uv ] || $(PIP) install -c constraints.txt uv; } && \
+  $(BIN)/uv pip install --quiet --python $(BIN)/python -c constraints.txt -e '.[$1]'; } || \
+$(PIP) install --no-compile -c constraints.txt -e '.[$1]'
+endef
 
 $(DEMO): pyproject.toml constraints.txt
 	@$(FIND_PYTHON); printf "Creating .venv with %s (first run only) " "$$("$$python" --version)"; $(DOTS); \
-	"$$python" -m venv --clear .venv && $(INSTALL) '.[demo]'
+	"$$python" -m venv --clear .venv && { $(call INSTALL,demo); }
 	@touch $@
 
 $(CURRENT): $(DEMO)
-	@printf "Adding the test tools to .venv (first run only) "; $(DOTS); $(INSTALL) '.[dev]'
+	@printf "Adding the test tools to .venv (first run only) "; $(DOTS); $(call INSTALL,dev)
 	@touch $@

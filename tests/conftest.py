@@ -25,6 +25,7 @@ from hypothesis.internal.conjecture import providers
 import refjs.core.types.units
 import refjs.support.terminal
 from refjs.testing.peer import find_nats_server
+from tests import selection
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
 
@@ -58,6 +59,7 @@ _REAL_SOCKETS: Final = (
     "tests/control/",
     "tests/oracle/",
 )
+_NO_SOCKETS: Final = "tests/server/layers/"
 
 CORE_IS_COMPILED = not str(refjs.core.types.units.__file__).endswith(".py")
 
@@ -65,6 +67,11 @@ CORE_IS_COMPILED = not str(refjs.core.types.units.__file__).endswith(".py")
 def pytest_report_header() -> str:
     """Report which build of the core and which nats-server this run uses."""
     return f"core: {'compiled' if CORE_IS_COMPILED else 'interpreted'}; nats-server: {find_nats_server() or 'none'}"
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option of ``make test-all WRITE=1``."""
+    parser.addoption("--write-durations", action="store_true", help="update tests/durations.txt from this run")
 
 
 def pytest_configure() -> None:
@@ -80,19 +87,22 @@ def _no_progress_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(refjs.support.terminal, "QUIET_SECONDS", 3600.0)
 
 
+@pytest.hookimpl(tryfirst=True)  # The option -m must see the markers.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Retry a failed test up to twice if it uses nats-server or real sockets.
 
     Threads and machine load may cause one failure, but not three. The summary counts the retries. Tests in virtual time
     are deterministic, so they are never retried.
 
-    Also mark the comparisons with nats-server as ``long``, so that CI runs them once, against the newest release.
+    Also mark the comparisons with nats-server as ``long``, and the tests of ``make test`` as ``fast``.
     """
     for item in items:
-        if item.get_closest_marker("peer") is not None and "tests/differential/" in item.path.as_posix():
+        is_peer = item.get_closest_marker("peer") is not None
+        if is_peer and item.nodeid.startswith("tests/differential/"):
             item.add_marker(pytest.mark.long)
-        if item.get_closest_marker("peer") is not None or any(each in item.path.as_posix() for each in _REAL_SOCKETS):
+        if is_peer or (item.nodeid.startswith(_REAL_SOCKETS) and not item.nodeid.startswith(_NO_SOCKETS)):
             item.add_marker(pytest.mark.flaky(reruns=2))
+    selection.mark_fast_tests(items, selection.read_durations())
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -125,7 +135,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print one line that says which tools to install to run the skipped tests."""
+    """Print one line that says which tools to install to run the skipped tests. Record durations on request."""
+    if terminalreporter.config.getoption("--write-durations"):
+        # The reports of a set-up or a teardown that passed are listed under the empty name.
+        selection.write_durations([*terminalreporter.stats.get("passed", []), *terminalreporter.stats.get("", [])])
     reasons = [str(report.longrepr) for report in terminalreporter.stats.get("skipped", [])]
     if line := missing_tools.summary(reasons):
         terminalreporter.write_line(line)
