@@ -2,7 +2,8 @@
 
 The tree is copied to ``build/compiled`` and ``setup.py`` compiles the core there; the source tree stays as it is.
 Edges, models, tests and most of the simulator stay interpreted: they find the compiled packages under the same names.
-With ``--test`` the unit and property tests then run in the copy.  A second build compiles only what has changed.
+With ``--test`` the tests of the core and the server then run in the copy.  A second build compiles only what has
+changed.  With ``--wheel``, the libraries come from a wheel of the same sources, and nothing is compiled.
 
 Everything needed comes with ``.[dev]`` except a C compiler and Python's headers.
 """
@@ -16,6 +17,7 @@ import shutil
 import subprocess
 import sys
 import time
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -55,6 +57,20 @@ def build(*, trained: bool = False) -> Path:
         _compile()
     (TREE / BUILD_MARKER).touch()
     print(f"compiled into {TREE.relative_to(ROOT)} in {time.monotonic() - started:.0f} s", flush=True)
+    return TREE
+
+
+def unpack_core(wheel: Path) -> Path:
+    """Make ``build/compiled`` current with the libraries of ``wheel``, and return it."""
+    _copy()
+    for stale in [path for name in ("refjs", "sim") for path in (TREE / name).rglob("*.so")]:
+        stale.unlink()
+    try:
+        with zipfile.ZipFile(wheel) as archive:
+            archive.extractall(TREE, [name for name in archive.namelist() if name.endswith(".so")])
+    except (OSError, zipfile.BadZipFile) as error:
+        raise CannotCompileError(f"{wheel} is not a wheel ({error}); make wheel builds one") from error
+    (TREE / BUILD_MARKER).touch()
     return TREE
 
 
@@ -108,11 +124,14 @@ def test(tree: Path) -> int:
 def main(arguments: list[str]) -> int:
     """Build, and with ``--test`` test; return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.compile_core", description="Compile the core.")
-    parser.add_argument("--test", action="store_true", help="run the unit and property tests on the compiled core")
+    parser.add_argument(
+        "--test", action="store_true", help="run the tests of the core and the server on the compiled core"
+    )
     parser.add_argument("--trained", action="store_true", help="compile twice, for what the simulator does most")
+    parser.add_argument("--wheel", type=Path, help="take the compiled core from this wheel instead of compiling")
     wanted = parser.parse_args(arguments)
     try:
-        tree = build(trained=wanted.trained)
+        tree = unpack_core(wanted.wheel) if wanted.wheel else build(trained=wanted.trained)
     except CannotCompileError as error:
         print(error, file=sys.stderr)
         return 1

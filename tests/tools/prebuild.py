@@ -1,7 +1,7 @@
 """``python -m tests.tools.prebuild``: build the programs of ``make interop`` in advance.
 
 CI runs this at a low priority while other tests wait for servers. The interop tests then find their builds cached.
-With ``--wheel FOLDER``, the command builds the wheel of ``make package-check`` instead.
+With ``--wheel FOLDER``, the command builds the wheel for ``make package-check`` and ``make compiled`` instead.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def main() -> None:
     folder = parser.parse_args().wheel
     if folder is not None:
         with tempfile.TemporaryDirectory() as copy:
-            build_wheel(copy_repository(Path(copy)), folder.resolve())
+            build_wheel(copy_repository(Path(copy)), folder.resolve(), "gcc")
         return
     clients = [partial(toolchains.program, language) for language in toolchains.LANGUAGES]
     for build in (*clients, toolchains.nats_command, toolchains.prometheus_exporter, toolchains.chromium):

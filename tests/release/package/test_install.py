@@ -13,6 +13,7 @@ import ast
 import atexit
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -58,6 +59,7 @@ OFFERS: Final = {
     "conform": ("ctl", "models", "oracle", "conform", "explain"),
     "notebooks": ("ctl", "models", "oracle", "sim", "conform", "explain"),
     "demo": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
+    "all": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
     "dev": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
 }
 """The subcommands that work with each extra alone."""
@@ -163,7 +165,7 @@ def check_the_three_commands(environment: Environment) -> None:
 def files_of(wheel: Path) -> set[str]:
     """Return the modules and data in ``wheel``, without the files that depend on whether the core is compiled."""
     with zipfile.ZipFile(wheel) as archive:
-        return {name for name in contents(archive.namelist()) if not name.endswith((".so", "/interpreted.txt"))}
+        return {name for name in contents(archive.namelist()) if not name.endswith(".so")}
 
 
 def uv(*words: str, **wanted: str) -> None:
@@ -191,13 +193,8 @@ def copy_repository(folder: Path) -> Path:
     return folder
 
 
-def build_wheel(repository: Path, folder: Path) -> Path:
-    """Build the wheel with the compiled core from the source distribution.
-
-    ``make compiled`` tests an optimised build with the default compiler.  This build uses clang if it is installed, and
-    skips optimisation to save time.
-    """
-    compiler = "clang" if shutil.which("clang") else "gcc"
+def build_wheel(repository: Path, folder: Path, compiler: str) -> Path:
+    """Build the wheel with the compiled core from the source distribution, without optimisation to save time."""
     toolchain = {"CC": compiler, "PATH": outside(compiler, "as", "ld")["PATH"], "MYPYC_OPT_LEVEL": "0"}
     uv("build", "--out-dir", str(folder), str(repository), REFJS_CORE="compiled", **toolchain)
     (built,) = folder.glob("*.whl")
@@ -212,9 +209,13 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def wheel(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel with the compiled core. CI builds it in advance, into the folder ``REFJS_WHEELS``."""
+    """The wheel with the compiled core. CI builds it in advance with gcc, into the folder ``REFJS_WHEELS``.
+
+    Otherwise the build uses clang if it is installed, because ``make compiled`` tests the default compiler.
+    """
     prebuilt = list(Path(os.environ["REFJS_WHEELS"]).resolve().glob("*.whl")) if "REFJS_WHEELS" in os.environ else []
-    return prebuilt[0] if prebuilt else build_wheel(repository, tmp_path_factory.mktemp("dist"))
+    compiler = "clang" if shutil.which("clang") else "gcc"
+    return prebuilt[0] if prebuilt else build_wheel(repository, tmp_path_factory.mktemp("dist"), compiler)
 
 
 @pytest.fixture(scope="session")
@@ -275,7 +276,7 @@ def test_stale_build_files_are_not_in_the_wheel(repository: Path, tmp_path: Path
     left = repository / "build" / "lib" / "sim" / "moved.py"
     left.parent.mkdir(parents=True)
     left.write_text("")
-    uv("build", "--wheel", "--out-dir", str(tmp_path), str(repository), REFJS_CORE="python")
+    uv("build", "--wheel", "--out-dir", str(tmp_path), str(repository))
     (built,) = tmp_path.glob("*.whl")
     with zipfile.ZipFile(built) as archive:
         assert "sim/moved.py" not in archive.namelist()
@@ -284,8 +285,7 @@ def test_stale_build_files_are_not_in_the_wheel(repository: Path, tmp_path: Path
 def test_build_prints_no_warning(repository: Path, tmp_path: Path) -> None:
     """A recent pip shows the warnings of setuptools to every user, even with ``--quiet``."""
     command = [sys.executable, "setup.py", "--quiet", "build_py", "--build-lib", str(tmp_path)]
-    environment = outside() | {"REFJS_CORE": "python"}
-    built = subprocess.run(command, cwd=repository, env=environment, capture_output=True, text=True, check=True)
+    built = subprocess.run(command, cwd=repository, env=outside(), capture_output=True, text=True, check=True)
     assert built.stderr == ""
 
 
@@ -319,18 +319,62 @@ def test_each_extra_installs_and_works_on_its_own(extra: str, wheel: Path, place
         environment.succeed("jupyter-execute", "all.ipynb")
 
 
-def test_install_from_a_git_url_works_without_a_compiler(repository: Path, wheel: Path, place: Path) -> None:
-    """From a Git URL pip installs the same modules.  They work, and ``--version`` says why they are not compiled."""
+def test_install_from_a_git_url_is_interpreted_although_a_compiler_exists(
+    repository: Path, wheel: Path, place: Path
+) -> None:
+    """From a Git URL pip installs the same modules.  They work, and ``--version`` says how to compile them."""
     environment = Environment(place)
     requirement = f"refjs[server,sim] @ git+{repository.as_uri()}"
     install = ("install", "-q", "--no-compile", "-c", str(ROOT / "constraints.txt"), requirement)
-    environment.succeed("pip", *install, CC="gcc", PATH=outside("git")["PATH"])
+    environment.succeed("pip", *install, CC="gcc", PATH=outside("git", "gcc", "as", "ld")["PATH"])
 
-    assert environment.files() == files_of(wheel) | {"refjs/interpreted.txt"}
+    assert environment.files() == files_of(wheel)
     check_the_three_commands(environment)
     assert environment.succeed("refjs", "--version").splitlines()[1] == (
-        "core interpreted: there was no C compiler (gcc) when refjs was installed (on Debian: apt install gcc)"
+        'core interpreted: for a faster one, run REFJS_CORE=compiled pip install ".[server]" '
+        "in a clone of the repository"
     )
+
+
+@pytest.mark.parametrize(
+    ("core", "reason"),
+    [("compiled", "REFJS_CORE=compiled needs the C compiler gcc"), ("yes", "REFJS_CORE must be compiled or python")],
+)
+def test_build_that_cannot_obey_refjs_core_says_why(core: str, reason: str, repository: Path) -> None:
+    """The build stops at once with one sentence, instead of installing a core that the user did not ask for."""
+    environment = outside() | {"REFJS_CORE": core, "CC": "gcc"}
+    command = [sys.executable, "setup.py", "--quiet", "build"]
+    ran = subprocess.run(command, cwd=repository, env=environment, capture_output=True, text=True, check=False)
+    assert (ran.returncode, ran.stderr.count("\n")) == (1, 1)
+    assert ran.stderr.startswith(f"refjs: {reason}")
+
+
+def test_compiled_core_is_reused_until_a_source_changes(tmp_path: Path) -> None:
+    """A later build needs no compiler, with or without ``REFJS_CORE``. One small module stands for the core."""
+    (tmp_path / "clone").mkdir()
+    clone = copy_repository(tmp_path / "clone")
+    settings = clone / "pyproject.toml"
+    one_module = 'compiled = ["refjs/core/types/digits"]'
+    settings.write_text(re.sub(r"(?ms)^compiled = \[.*?^\]", one_module, settings.read_text(), count=1))
+
+    def build_libraries(*programs: str, **wanted: str) -> list[str]:
+        folder = tempfile.mkdtemp(dir=tmp_path)
+        options = ("--wheel", "--no-build-isolation", "--python", sys.executable, "--out-dir", folder)
+        uv("build", *options, str(clone), CC="gcc", PATH=outside(*programs)["PATH"], **wanted)
+        (built,) = Path(folder).glob("*.whl")
+        with zipfile.ZipFile(built) as archive:
+            libraries = sorted(name for name in archive.namelist() if name.endswith(".so"))
+        assert built.name.endswith("-any.whl") == (not libraries)
+        return libraries
+
+    compiled = build_libraries("gcc", "as", "ld", REFJS_CORE="compiled")
+    assert [name.partition(".")[0] for name in compiled] == ["refjs/core/types/digits", "refjs/core__mypyc"]
+    assert build_libraries(REFJS_CORE="python") == []
+    assert build_libraries() == compiled
+    assert build_libraries(REFJS_CORE="compiled") == compiled
+    with (clone / "refjs" / "core" / "types" / "units.py").open("a") as source:
+        source.write("# changed\n")
+    assert build_libraries() == []
 
 
 def test_clone_without_symlinks_builds_complete_packages(
