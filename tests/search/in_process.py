@@ -22,16 +22,21 @@ class Outcome(NamedTuple):
 
     name: str
     traces: int
+    """The number of traces that failed, or of which the judge compared at least one step."""
     pairs: Pairs
     failures: list[str]
+    obstacle: str = ""
+    """A sentence that says why the judge could not run or finish, or an empty string."""
 
 
 def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
     """Judge new traces until the time is up."""
     end, pairs, failures = time.monotonic() + seconds, Pairs(), dict[str, str]()
+    judged = 0
     for number in count():
         trace = random_trace(seed, number, judge.fixed)
         verdict = decide(judge, trace, number)
+        judged += bool(verdict.failure or verdict.judged.steps)
         pairs.add(features_of(verdict.judged) | verdict.features)
         if verdict.failure and verdict.kind not in failures:
             small, path = shrunk(judge, trace, number), folder / f"{judge.name}-{number}.json"
@@ -42,7 +47,7 @@ def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
             failures[verdict.kind] = f"{path} (--seed {number}): {summary}"
         if time.monotonic() >= end:
             break
-    return Outcome(judge.name, number + 1, pairs, list(failures.values()))
+    return Outcome(judge.name, judged, pairs, list(failures.values()))
 
 
 def decide(judge: Judge, trace: Trace, seed: int) -> Verdict:

@@ -16,18 +16,21 @@ from tests.search.pairs import Pairs, features_of
 START = "{binary} -js -a 127.0.0.1 -p {{port}} -sd {{store}}"
 
 
-def hunt(binary: Path, report: Path, seconds: float, *flags: str) -> dict[str, object]:
-    """Run a hunt against servers that ``binary`` starts, and return its JSON report."""
+def hunt(binary: Path, report: Path, seconds: float, *flags: str) -> dict[str, object] | None:
+    """Run a hunt against servers that ``binary`` starts. Return its JSON report, or None if it wrote none."""
+    report.unlink(missing_ok=True)  # An earlier search with the same seed may have left its report.
     start = START.format(binary=shlex.quote(str(binary)))
     command = [sys.executable, "-m", "refjs", "conform", "hunt", "--start", start, "--budget", f"{round(seconds)}s"]
     subprocess.run([*command, "--json", report, *flags], check=False, stdout=subprocess.DEVNULL)
-    return json.loads(report.read_text(encoding="utf-8"))
+    return json.loads(report.read_text(encoding="utf-8")) if report.exists() else None
 
 
 def search(binary: Path, seed: int, seconds: float, folder: Path) -> Outcome:
     """Hunt for ``seconds``, and save the trace of each deviation that is not a known bug."""
     flags = ("--random-only", "--seed", str(seed), "--html", str(folder / "oracle.html"))
     report = hunt(binary, folder / "oracle.json", seconds, *flags)
+    if report is None:
+        return Outcome("oracle", 0, Pairs(), [], "The hunt ended without a report.")
     failures = [each["sentence"] for each in report["internal_errors"]]
     for number, finding in enumerate(report["deviations"]):
         path = folder / f"oracle-{number}.json"

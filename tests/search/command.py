@@ -1,0 +1,170 @@
+"""``make search``: give new random traces to the judges of refjs, and save the traces that fail.
+
+The judges reference, simulator, storage and replay are deterministic, and run by default. The judges oracle and
+reference-on-nats-server run only with --judge, because they also report the bugs and races of nats-server.
+
+exit codes:
+  0    every selected judge examined traces, and no trace failed
+  1    a trace failed
+  2    the arguments are invalid
+  3    no trace failed, but a judge could not run or judged no trace
+  130  the search was interrupted
+"""
+
+from __future__ import annotations
+
+import argparse
+import secrets
+import signal
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from importlib import import_module
+from multiprocessing import Pipe, Process
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final
+
+from refjs.conform.traces import trace
+from refjs.testing.peer import RealServer, built_nats_server
+from tests.released_server import build_nats_server
+from tests.search import in_process, oracle
+from tests.search.exit_codes import Exit, describe_error
+from tests.search.in_process import Outcome
+from tests.search.judge import Judge
+from tests.search.pairs import Pairs
+
+_DEFAULT: Final = ("reference", "simulator", "storage", "replay")
+_ON_SERVER: Final = "reference-on-nats-server"
+_IN_PROCESS: Final = (*_DEFAULT, _ON_SERVER)
+_WITH_SERVER: Final = ("oracle", _ON_SERVER)
+_CAVEAT: Final = "This judge uses nats-server, so a difference may be a bug or a race in nats-server."
+
+
+def run_command() -> Exit:
+    """Run a search or a replay as the command line says, and return the exit code."""
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.search", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--minutes", type=float, default=10, help="the time for all judges (default: %(default)s)")
+    parser.add_argument("--seed", type=int, help="the seed (default: a new one)")
+    parser.add_argument("--judge", action="append", choices=[*_IN_PROCESS, "oracle"], help="run only this judge")
+    parser.add_argument("--replay", type=Path, metavar="FILE", help="judge a saved trace with --judge and --seed")
+    args = parser.parse_args()
+    if args.replay is not None:
+        if len(args.judge or ()) != 1 or args.judge[0] not in _IN_PROCESS:
+            parser.error(f"--replay needs one --judge, which is one of: {', '.join(_IN_PROCESS)}")
+        try:
+            saved = trace.read(args.replay)
+        except (OSError, trace.TraceError) as error:
+            parser.error(str(error))
+        return _replay_trace(args.judge[0], saved, args.seed or 0)
+    seed = secrets.randbits(32) if args.seed is None else args.seed
+    folder = Path("build", "search", str(seed))
+    folder.mkdir(parents=True, exist_ok=True)
+    print(f"Searching with seed {seed} for {args.minutes:g} minutes.", flush=True)
+    names = list(dict.fromkeys(args.judge or _DEFAULT))
+    return report_outcomes(_run_judges(names, seed, 60 * args.minutes, folder), folder)
+
+
+def _replay_trace(name: str, saved: trace.Trace, seed: int) -> Exit:
+    if name in _WITH_SERVER and (obstacle := build_nats_server()):
+        print(f"{name} could not run: {obstacle}")
+        return Exit.INCOMPLETE
+    with _open_judge(name) as judge:
+        verdict = in_process.decide(judge, saved, seed)
+    if verdict.failure:
+        print(verdict.failure)
+        if name in _WITH_SERVER:
+            print(_CAVEAT)
+        return Exit.FAILED
+    if not verdict.judged.steps:
+        print(f"{name} judged no step of the trace.")
+        return Exit.INCOMPLETE
+    print("The trace passes.")
+    return Exit.PASSED
+
+
+@contextmanager
+def _open_judge(name: str) -> Iterator[Judge]:
+    """Import a judge only when it runs, so that a broken judge does not stop the others."""
+    if name == _ON_SERVER:
+        with RealServer(binary=built_nats_server()) as server:
+            judge = import_module("tests.search.reference_on_server").ServerJudge(server.url)
+            yield judge.as_judge()
+        if judge.known:
+            print(f"{name} excused these known bugs:", ", ".join(f"{k} ({n})" for k, n in judge.known.most_common()))
+    else:
+        yield import_module(f"tests.search.{name}").JUDGE
+
+
+def _run_judges(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
+    """Run the judges. The oracle gets the machine to itself, because it measures real time."""
+    outcomes: list[Outcome] = []
+    if set(names) & set(_WITH_SERVER) and (obstacle := build_nats_server()):
+        outcomes = [Outcome(name, 0, Pairs(), [], obstacle) for name in names if name in _WITH_SERVER]
+        names = [name for name in names if name not in _WITH_SERVER]
+    local = [name for name in names if name in _IN_PROCESS]
+    share = seconds / (bool(local) + ("oracle" in names) or 1)
+    outcomes += _run_workers(local, seed, share, folder)
+    if "oracle" in names:
+        outcomes.append(oracle.search(built_nats_server(), seed, share, folder))
+    return outcomes
+
+
+def _run_workers(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
+    """Run each judge in its own process. A pool would lose every outcome if one of its processes died."""
+    with ExitStack() as stack:
+        workers: list[tuple[str, Process, Connection]] = []
+        for name in names:
+            receiver, sender = Pipe(duplex=False)
+            worker = Process(target=_send_outcome, args=(name, seed, seconds, folder, sender))
+            with sender:
+                worker.start()
+            stack.enter_context(receiver)
+            stack.callback(worker.join)
+            stack.callback(worker.terminate)
+            workers.append((name, worker, receiver))
+        return [_receive_outcome(*each) for each in workers]
+
+
+def _send_outcome(name: str, seed: int, seconds: float, folder: Path, sender: Connection) -> None:
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent handles Ctrl-C, and terminates the workers.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # The exception lets a judge stop its nats-server.
+    try:
+        with _open_judge(name) as judge:
+            outcome = in_process.search(judge, seed, seconds, folder)
+    except Exception as error:  # noqa: BLE001 (the parent reports it)
+        outcome = Outcome(name, 0, Pairs(), [], describe_error(error))
+    sender.send(outcome)
+
+
+def _receive_outcome(name: str, worker: Process, receiver: Connection) -> Outcome:
+    try:
+        outcome: Outcome = receiver.recv()
+    except EOFError:
+        worker.join()
+        return Outcome(name, 0, Pairs(), [], f"Its process ended with exit code {worker.exitcode}.")
+    worker.join()
+    return outcome
+
+
+def report_outcomes(outcomes: list[Outcome], folder: Path) -> Exit:
+    """Print what each judge did, write its unmet pairs into ``folder``, and return the exit code."""
+    everything = {feature for each in outcomes for feature in each.pairs.features}
+    for name, traces, pairs, failures, obstacle in outcomes:
+        if obstacle:
+            print(f"{name} could not {'finish' if traces else 'run'}: {obstacle}")
+        elif not traces:
+            print(f"{name} judged no trace.")
+        if traces:
+            path, seen = folder / f"{name}-pairs.txt", len(pairs.features)
+            path.write_text("".join(f"{line}\n" for line in pairs.report(everything)), encoding="utf-8")
+            print(f"{name}: {traces:,} traces, {len(failures)} failures, {seen} of {len(everything)} features.")
+            print(f"  {len(pairs.unmet()):,} of their {seen * (seen - 1) // 2:,} pairs never met. {path} lists them.")
+        print(*(f"  {each}\n" for each in failures), sep="", end="")
+        if failures and name in _WITH_SERVER:
+            print(f"  {_CAVEAT}")
+    if any(each.failures for each in outcomes):
+        return Exit.FAILED
+    return Exit.INCOMPLETE if any(each.obstacle or not each.traces for each in outcomes) else Exit.PASSED
