@@ -13,16 +13,11 @@ from typing import Any, final
 
 import pytest
 
+import refjs.core
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.raft.config import RaftRules
-from tests.tools.tidy import CORE_PACKAGES
 
-PACKAGES = [importlib.import_module(f"refjs.{name}") for name in CORE_PACKAGES]
-MODULES = [
-    importlib.import_module(found.name)
-    for package in PACKAGES
-    for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
-]
+MODULES = [importlib.import_module(found.name) for found in pkgutil.walk_packages(refjs.core.__path__, "refjs.core.")]
 
 
 @final
