@@ -72,7 +72,7 @@ def marked(example: Example) -> object:
     return pytest.param(example, id=example.name, marks=marks)
 
 
-@pytest.mark.parametrize("example", [marked(each) for each in EXAMPLES if "serve_forever" not in each.code])
+@pytest.mark.parametrize("example", [marked(each) for each in EXAMPLES if "start_server" not in each.code])
 @pytest.mark.long
 def test_example_prints_its_documented_output(example: Example, tmp_path: Path) -> None:
     """Each program runs in its own directory without warnings, and prints the output that is shown below it."""
