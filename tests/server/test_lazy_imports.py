@@ -65,6 +65,7 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.settings",
         "refjs.support.core_build",
         "refjs.support.former_names",
+        "refjs.core.lazy_dataclass",
         "refjs.core.types",
         "refjs.core.types.digits",
         "refjs.core.types.profile",

@@ -57,7 +57,14 @@ def run_pytest(folder: Path, test: str, before: str = "pass") -> subprocess.Comp
 def test_plugin_imports_nothing_else_until_a_fixture_is_used(tmp_path: Path) -> None:
     """pytest loads only the plugin itself, and no package that an extra installs."""
     loaded = "sorted(name for name in sys.modules if name.split('.')[0] == 'refjs')"
-    expected = ["refjs", "refjs.support.lazy_names", "refjs.testing", "refjs.testing.plugin"]
+    expected = [
+        "refjs",
+        "refjs.support",
+        "refjs.support.former_names",
+        "refjs.support.lazy_names",
+        "refjs.testing",
+        "refjs.testing.plugin",
+    ]
     ran = run_pytest(tmp_path, f"import sys\ndef test_it() -> None:\n    assert {loaded} == {expected}\n")
     assert (ran.returncode, ran.stderr) == (0, ""), ran.stdout
 
