@@ -89,7 +89,7 @@ bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
 nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
 	@$(BIN)/python -m tests.tools.nightly $(PART)
 
-search: $(CURRENT) ## | give new random traces to the reference, the simulator, the storage judges and nats-server for ten minutes, and save failures in build/search
+search: $(CURRENT) ## | give new random traces to the reference, the simulator and the storage judges for ten minutes, and save failures in build/search
 	@$(BIN)/python -m tests.search $(SEARCH)
 
 mutants: $(CURRENT) ## | run mutation tests on the central modules (long); MUTANTS="--seed 2" selects another sample
