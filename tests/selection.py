@@ -22,7 +22,7 @@ _ROOT: Final = Path(__file__).parents[1]
 _HEADING: Final = (
     "# The seconds of the slowest case of each slow test function. `make test-all WRITE=1` writes this file.\n"
 )
-_NOT_FAST: Final = ("long", "slow", "interop", "needs", "peer")
+_NEVER_FAST: Final = ("slow", "interop", "needs", "peer")
 """A bare machine would skip the tests with the last two markers, or run them against an older nats-server."""
 
 Case = TypeVar("Case")
@@ -45,9 +45,11 @@ def mark_fast_tests(items: Iterable[pytest.Item], durations: Mapping[str, float]
     functions = defaultdict[str, list[pytest.Item]](list)
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
+        if not markers.isdisjoint(_NEVER_FAST):
+            continue
         if "smoke" in markers:
             item.add_marker(pytest.mark.fast)
-        elif markers.isdisjoint(_NOT_FAST):
+        elif "long" not in markers:
             functions[_strip_parameters(item.nodeid)].append(item)
     for function, cases in functions.items():
         for item in pick_cases(cases, durations.get(function)):
@@ -58,7 +60,7 @@ def write_durations(reports: Iterable[pytest.TestReport], path: Path = FILE) -> 
     """Update the functions that ``reports`` cover, and drop those that no longer exist."""
     functions = defaultdict[str, dict[str, float]](lambda: defaultdict(float))
     for report in reports:
-        if not any(marker in report.keywords for marker in _NOT_FAST):
+        if not any(marker in report.keywords for marker in (*_NEVER_FAST, "long")):
             functions[_strip_parameters(report.nodeid)][report.nodeid] += report.duration
     durations = {name: seconds for name, seconds in read_durations(path).items() if name not in functions}
     durations |= {name: max(cases.values()) for name, cases in functions.items() if sum(cases.values()) > BUDGET}

@@ -22,6 +22,7 @@ def test_listed(): pass
 @pytest.mark.long
 def test_smoke(): pass
 
+@pytest.mark.smoke
 @pytest.mark.peer
 def test_peer(): pass
 

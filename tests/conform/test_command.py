@@ -219,6 +219,7 @@ def test_progress_counts_each_vector(words: list[str], monkeypatch: pytest.Monke
     assert len(steps) == words.count("in-process")
 
 
+@pytest.mark.smoke
 def test_list_option_prints_vectors_without_a_server(capsys: pytest.CaptureFixture[str]) -> None:
     """``--list`` prints the selected vectors and needs no server."""
     assert main(["conform", "run", "--list", "--requirement", "STR-DUP-003"]) == MET

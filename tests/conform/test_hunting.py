@@ -69,6 +69,7 @@ def _hunt(other: Profile, traces: int) -> list[Cause]:
     return reported
 
 
+@pytest.mark.smoke
 def test_hunt_finds_nothing_on_an_identical_server() -> None:
     """A hunt finds no cause on a server that behaves like refjs."""
     assert _hunt(DEFAULT, 40) == []
@@ -110,6 +111,7 @@ def test_a_wrong_creation_time_hides_no_later_difference() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.smoke
 def test_each_cause_is_reported_once_with_a_short_trace() -> None:
     """A frequent difference is reported as one cause with a few steps, and does not hide other differences."""
     causes = _hunt(profile("2.11.0"), 60)

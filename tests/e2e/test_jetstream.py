@@ -194,6 +194,7 @@ def test_nak_redelivers_and_term_does_not(stage: Stage) -> None:
     stage.play(scenario)
 
 
+@pytest.mark.smoke
 def test_unacked_message_is_redelivered_after_ack_wait(stage: Stage) -> None:
     """A message that nobody acknowledges within ``ack_wait`` is delivered again."""
 

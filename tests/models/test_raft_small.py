@@ -65,7 +65,11 @@ def seen(scope: Scope) -> Exploration:
     return explore(RaftModel(scope), states_max=1_000_000)
 
 
-@pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
+@pytest.mark.parametrize(
+    "scope",
+    [pytest.param(SCOPES[0], marks=pytest.mark.smoke), *SCOPES[1:]],
+    ids=lambda scope: scope.name.partition(":")[0],
+)
 @pytest.mark.long
 def test_raft_properties_hold_in_every_reachable_state(scope: Scope) -> None:
     """Every Raft property holds in every reachable state of a scope, and the number of states is as expected."""

@@ -28,7 +28,9 @@ def whole_run(name: str) -> Run:
     "CLU-PUB-001", "CLU-PUB-002", "CLU-PUB-004", "CLU-PUB-006", "CLU-MET-004", "CLU-REC-001", "CLU-CON-001",
     "CLU-CON-003", "STR-DUP-001", "STR-SEQ-001", "CON-ACK-002", "CON-ACK-010",
 )  # fmt: skip
-@pytest.mark.parametrize("name", WHOLE)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.smoke) if name == "leader_crash" else name for name in WHOLE]
+)
 @pytest.mark.long
 def test_cluster_satisfies_every_property_in_each_scenario(name: str) -> None:
     """Under any faults, no acknowledged message is lost or duplicated, and the cluster recovers after the heal."""
@@ -37,6 +39,7 @@ def test_cluster_satisfies_every_property_in_each_scenario(name: str) -> None:
     assert failed(outcome) == []
 
 
+@pytest.mark.long
 def test_scenarios_together_exercise_every_property() -> None:
     """Every property has evidence to check in at least one scenario."""
     names = [*WHOLE, "vectors"]
@@ -45,6 +48,7 @@ def test_scenarios_together_exercise_every_property() -> None:
     assert set(PROPERTY_IDS) - checked == set()
 
 
+@pytest.mark.long
 def test_scenarios_produce_faults_redeliveries_and_retries() -> None:
     """The runs include kills, new leaders, redeliveries, retries, duplicates and confirmed acks."""
     records = [record for name in WHOLE for record in whole_run(name).history.records]

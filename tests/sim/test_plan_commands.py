@@ -183,6 +183,7 @@ def test_interrupted_shrink_has_a_smaller_failing_plan() -> None:
     assert best.result.kind is Kind.SAFETY
 
 
+@pytest.mark.smoke
 def test_shrink_prints_the_story_and_writes_a_replayable_plan(
     lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -49,6 +49,7 @@ def test_a_short_job_shows_no_progress(capsys: pytest.CaptureFixture[str]) -> No
 
 
 @pytest.mark.parametrize("is_terminal", [False, True])
+@pytest.mark.smoke
 def test_a_long_job_shows_progress_on_stderr(monkeypatch: pytest.MonkeyPatch, *, is_terminal: bool) -> None:
     """A terminal gets a bar that is erased at the end, and a file gets plain lines."""
     stderr = io.StringIO()

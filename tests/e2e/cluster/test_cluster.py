@@ -29,7 +29,7 @@ def _cluster() -> Iterator[ClusterProcesses]:
 
 
 @pytest.mark.req("CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
-@pytest.mark.parametrize("trouble", ["kill", "stop", "cut"])
+@pytest.mark.parametrize("trouble", [pytest.param("kill", marks=pytest.mark.smoke), "stop", "cut"])
 @pytest.mark.long
 def test_losing_one_server_loses_no_acknowledged_message(trouble: str) -> None:
     """Each server in turn is killed, stopped or partitioned. Every acknowledged message stays, once and in order."""

@@ -28,6 +28,7 @@ from tests.support.cluster_net import ClusterNet
 
 VERSIONS: Final = sorted(Path(__file__).parent.glob("version_*"), key=lambda each: int(each.name.partition("_")[2]))
 SAMPLES: Final = [home for version in VERSIONS for home in sorted(version.iterdir())]
+ONE_OF_EACH_FORMAT: Final = [min(version.iterdir()) for version in VERSIONS]
 LATER: Final = 60 * SECOND
 """Writing the samples took a few seconds of virtual time."""
 
@@ -55,7 +56,11 @@ def reopened_cluster(home: Path) -> ClusterNet:
     return net
 
 
-@pytest.mark.parametrize("home", SAMPLES, ids=lambda home: f"{home.parent.name}-{home.name}")
+@pytest.mark.parametrize(
+    "home",
+    [pytest.param(home, marks=pytest.mark.smoke) if home in ONE_OF_EACH_FORMAT else home for home in SAMPLES],
+    ids=lambda home: f"{home.parent.name}-{home.name}",
+)
 def test_store_of_each_released_format_opens_without_loss(home: Path) -> None:
     """Streams, messages and consumers are unchanged, duplicates are detected, and due messages are redelivered."""
     ask = reopened(home)
