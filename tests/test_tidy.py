@@ -30,27 +30,32 @@ def broken(rule: Rule, files: list[Source]) -> str:
 
 
 @pytest.mark.parametrize("rule", [tidy.size, tidy.module_docstring], ids=lambda rule: rule.__name__)
+@pytest.mark.long
 def test_files_are_short_and_have_a_module_docstring(rule: Rule) -> None:
     """Files and functions are short, and every module has a docstring."""
     assert broken(rule, ALL) == ""
 
 
 @pytest.mark.parametrize("rule", [tidy.floats, tidy.impurity, tidy.hostility], ids=lambda rule: rule.__name__)
+@pytest.mark.long
 def test_core_has_no_floats_impurity_or_uncompilable_code(rule: Rule) -> None:
     """The core uses only integers, depends only on its arguments, and can be compiled."""
     assert broken(rule, CORE) == ""
 
 
+@pytest.mark.long
 def test_nothing_is_multiplied_by_a_boolean() -> None:
     """Optional texts, items and amounts are written with ``if``."""
     assert broken(tidy.boolean_multiplication, [*SHIPPED, *sources("benchmarks")]) == ""
 
 
+@pytest.mark.long
 def test_nothing_outside_inherits_from_the_core() -> None:
     """No interpreted class has a base that may be compiled."""
     assert broken(tidy.heirs, [source for source in ALL if not source.is_core]) == ""
 
 
+@pytest.mark.long
 def test_classes_and_their_bases_are_compiled_together() -> None:
     """No class that pyproject.toml leaves interpreted is a base or a subclass of a compiled class."""
     assert list(tidy.parted(SHIPPED, frozenset(core_modules()))) == []
@@ -60,16 +65,19 @@ def test_classes_and_their_bases_are_compiled_together() -> None:
     assert len(list(tidy.parted([sample], frozenset({sample.name})))) == 1
 
 
+@pytest.mark.long
 def test_public_classes_and_functions_have_docstrings() -> None:
     """Every public class and function of refjs, sim and models has a docstring, its own or its base's."""
     assert broken(Contracts(SHIPPED).missing, SHIPPED) == ""
 
 
+@pytest.mark.long
 def test_every_test_has_a_docstring() -> None:
     """Every test has a docstring that states its property."""
     assert broken(tidy.test_docstring, sources("tests")) == ""
 
 
+@pytest.mark.long
 def test_no_file_contains_a_machine_specific_path() -> None:
     """No file names a path that exists only on its author's machine."""
     paths = [path for pattern in TEXTS for path in ROOT.rglob(pattern) if not BUILT & set(path.relative_to(ROOT).parts)]

@@ -78,6 +78,7 @@ def test_gallery_covers_every_report_release_and_known_bug() -> None:
     assert {finding.known_bug for finding in FINDINGS} == {*KnownBug, None}
 
 
+@pytest.mark.long
 def test_only_unfixed_bugs_reproduce_on_the_newest_release() -> None:
     """The newest release shows exactly the bugs that have not been fixed."""
     assert {number_of(finding) for finding in FINDINGS if exhibit_of(finding).is_open} == OPEN
