@@ -51,7 +51,7 @@ def _accepted() -> set[str]:
     endpoints = {*api_service._FOR_META, *api_service._FOR_STREAM} - {*api_service._OF_OPERATORS}
     found = {".".join(each.words) for each in endpoints} | {"CONSUMER.MSG.NEXT", "DIRECT.GET"}
     found |= {f"{table.go_type} {name}" for table in _tables() for name in table.fields}
-    root = Path(refjs.__file__).parent
+    root = Path(refjs.__file__).parent / "core"
     source = "".join(path.read_text() for folder in ("stream", "jetstream") for path in (root / folder).rglob("*.py"))
     headers = re.findall(r'b"Nats-([\w-]*\w)"|name == b"([A-Z][\w-]+)"', source)
     return found | {f"Nats-{name}" for name in map("".join, headers) if name not in _ONLY_SENT}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-import refjs.explain.rules
+import refjs.explain
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
@@ -336,11 +336,11 @@ def test_recording_and_explaining_do_not_change_server_output() -> None:
 
 def test_every_cited_rule_exists() -> None:
     """Each rule ID in an explanation is a rule of the catalogue."""
-    package = Path(refjs.explain.rules.__file__).parent
+    package = Path(refjs.explain.__file__).parent
     catalogue = "".join(page.read_text("utf-8") for page in (Path(__file__).parents[2] / "docs/spec").glob("*.md"))
     cited = {
         rule
-        for path in [*package.glob("*.py"), *package.with_name("examine").glob("*.py")]
+        for path in package.rglob("*.py")
         for rule in re.findall(r"\b[A-Z]{3}-[A-Z]+-\d{3}", path.read_text("utf-8"))
     }
 

@@ -20,7 +20,7 @@ from refjs.testing.virtual import VirtualServer
 from tests.support.cluster_net import ClusterNet
 
 ROOT: Final = f"{Path(refjs.__file__).parent}/"
-NOT_SERVER: Final = ("testing/", "wire/client.py")
+NOT_SERVER: Final = ("testing/", "core/wire/client.py")
 """The modules that act as the client."""
 
 
