@@ -106,7 +106,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Build the newest nats-server if a selected test needs it. If that fails, the tests use an older one."""
+    """Build the newest nats-server if a selected test needs it. If that fails, the tests use an older one.
+
+    Also hide the collected tests and their modules from the garbage collector, which many simulated runs call.
+    """
+    gc.collect()
+    gc.freeze()
     if shutil.which("go") and any(item.get_closest_marker("peer") for item in session.items):
         error_text = build_nats_server()
         if error_text:
