@@ -68,7 +68,7 @@ compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its
 
 determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed or the Python version
 	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
-	  $(BIN)/python -m pytest -v -rs tests/sim/test_determinism.py
+	  $(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
 
 notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current; WRITE=1 updates them
 	@$(BIN)/python -m tests.tools.notebooks $(if $(WRITE),--write)

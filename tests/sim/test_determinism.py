@@ -59,6 +59,7 @@ def test_runs_are_identical_under_two_hash_seeds() -> None:
     assert [line for line, same in zip(one, other, strict=True) if line != same] == []
 
 
+@pytest.mark.slow
 def test_runs_are_identical_on_another_python_version() -> None:
     """Another minor release of Python gives the same event hashes."""
     one, other = map(hashes, [start(python, 1, 50) for python in (sys.executable, other_python())])
