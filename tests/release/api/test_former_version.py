@@ -19,6 +19,7 @@ from typing import Any, Final, NewType
 
 import pytest
 
+from refjs.support.former_names import find_current_name
 from sim.former_names import MOVED
 from tests.tools import documented
 from tests.tools.tidy import ROOT
@@ -91,7 +92,7 @@ def with_names_of_today(code: str) -> str:
     """Return the program with the current module names, which are the only ones that mypy knows."""
     for former, position in MOVED.items():
         code = code.replace(f"from {former} import", f"from {position.module} import")
-    return code
+    return re.sub(r"(?<=from )refjs[\w.]+", lambda found: find_current_name(found[0]), code)
 
 
 @pytest.mark.slow
