@@ -126,8 +126,8 @@ PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
 define INSTALL
 { ! $(BIN)/python -m pip config list | grep -q index && \
   { [ -x $(BIN)/uv ] || $(PIP) install -c constraints.txt uv; } && \
-  $(BIN)/uv pip install --quiet --python $(BIN)/python -c constraints.txt -e '.[$1]'; } || \
-$(PIP) install --no-compile -c constraints.txt -e '.[$1]'
+  REFJS_CORE=python $(BIN)/uv pip install --quiet --python $(BIN)/python -c constraints.txt -e '.[$1]'; } || \
+REFJS_CORE=python $(PIP) install --no-compile -c constraints.txt -e '.[$1]'
 endef
 
 $(DEMO): pyproject.toml constraints.txt
