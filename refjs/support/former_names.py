@@ -24,8 +24,8 @@ MOVED: Final = {
     "refjs.core_build": "refjs.support.core_build",
     "refjs.engine": "refjs.core.engine",
     "refjs.errors": "refjs.core.errors",
-    "refjs.examine.command": "refjs.explain.command",  # It must precede its package.
     "refjs.examine": "refjs.explain.live",
+    "refjs.examine.command": "refjs.explain.command",
     "refjs.jetstream": "refjs.core.jetstream",
     "refjs.lazy_dataclass": "refjs.core.lazy_dataclass",
     "refjs.lazy_names": "refjs.support.lazy_names",
@@ -58,17 +58,14 @@ _REMAINING: Final = (
 
 def find_current_name(name: str) -> str:
     """Return the current name of a module of refjs, given its current or its former name."""
-    for former, current in MOVED.items():
-        if _is_within(name, former):
-            return current + name.removeprefix(former)
-    for package, current in SPLIT.items():
-        if name.startswith(f"{package}.") and not any(_is_within(name, each) for each in _REMAINING):
-            return current + name.removeprefix(package)
+    prefix = name
+    while prefix and prefix not in _REMAINING:  # The longest prefix decides.
+        if prefix in MOVED:
+            return MOVED[prefix] + name.removeprefix(prefix)
+        if prefix in SPLIT and prefix != name:
+            return SPLIT[prefix] + name.removeprefix(prefix)
+        prefix = prefix.rpartition(".")[0]
     return name
-
-
-def _is_within(name: str, package: str) -> bool:
-    return name == package or name.startswith(f"{package}.")
 
 
 def _find_real_spec(name: str) -> ModuleSpec | None:
