@@ -44,6 +44,15 @@ def test_core_has_no_floats_impurity_or_uncompilable_code(rule: Rule) -> None:
 
 
 @pytest.mark.long
+def test_compiled_modules_outside_the_core_have_no_uncompilable_code() -> None:
+    """The compiled parts of the simulator keep the same rule as the core."""
+    compiled = frozenset(core_modules())
+    assert (
+        broken(tidy.hostility, [source for source in SHIPPED if source.name in compiled and not source.is_core]) == ""
+    )
+
+
+@pytest.mark.long
 def test_nothing_is_multiplied_by_a_boolean() -> None:
     """Optional texts, items and amounts are written with ``if``."""
     assert broken(tidy.boolean_multiplication, [*SHIPPED, *sources("benchmarks")]) == ""
