@@ -63,8 +63,8 @@ matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover 
 matrix-check: $(CURRENT)
 	@$(BIN)/python -m tests.tools.matrix --check
 
-compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there; WHEEL=FILE takes the core from a wheel
-	@$(BIN)/python -m benchmarks.compile_core --test $(if $(WHEEL),--wheel "$(WHEEL)")
+compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there; WHEEL=FILE takes the core from a wheel, FAST=1 runs only the fast tests
+	@$(BIN)/python -m benchmarks.compile_core --test $(if $(FAST),--fast) $(if $(WHEEL),--wheel "$(WHEEL)")
 
 determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed or the Python version
 	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
@@ -88,6 +88,7 @@ bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
 
 nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
 	@$(BIN)/python -m tests.tools.nightly $(PART)
+	$(if $(PART),,@$(MAKE) compiled)
 
 search: $(CURRENT) ## | give new random traces to the reference, the simulator and the storage judges for ten minutes, and save failures in build/search
 	@$(BIN)/python -m tests.search $(SEARCH)

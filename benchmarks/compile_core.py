@@ -111,11 +111,11 @@ def _files(path: Path) -> Iterator[Path]:
             yield found
 
 
-def test(tree: Path) -> int:
-    """Run ``TESTED`` on the compiled core in ``tree``; return pytest's exit code."""
+def test(tree: Path, *, fast: bool) -> int:
+    """Run ``TESTED``, or only its ``fast`` tests, on the compiled core in ``tree``; return pytest's exit code."""
     folders = [folder for folder in TESTED if (tree / folder).is_dir()]
     configuration = ["-c", str(ROOT / "pyproject.toml"), "--rootdir", str(tree)]
-    selection = ["-m", "not long and not slow", *folders]
+    selection = ["-m", "fast" if fast else "not long and not slow", *folders]
     command = [sys.executable, "-m", "pytest", *configuration, "-n", "2", "--dist", "worksteal", *selection]
     environment = {**os.environ, "REFJS_COMPILED": "1", "PYTHONPATH": str(tree)}
     return subprocess.run(command, cwd=tree, env=environment, check=False).returncode
@@ -127,6 +127,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument(
         "--test", action="store_true", help="run the tests of the core and the server on the compiled core"
     )
+    parser.add_argument("--fast", action="store_true", help="with --test, run only the tests that make test runs")
     parser.add_argument("--trained", action="store_true", help="compile twice, for what the simulator does most")
     parser.add_argument("--wheel", type=Path, help="take the compiled core from this wheel instead of compiling")
     wanted = parser.parse_args(arguments)
@@ -135,7 +136,7 @@ def main(arguments: list[str]) -> int:
     except CannotCompileError as error:
         print(error, file=sys.stderr)
         return 1
-    return test(tree) if wanted.test else 0
+    return test(tree, fast=wanted.fast) if wanted.test else 0
 
 
 if __name__ == "__main__":
