@@ -22,7 +22,7 @@ from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.locations import has_messages
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.disk import DiskError
-from refjs.core.storage.log import Codec, Log
+from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Nanos, Seq, ServerId
 
@@ -245,6 +245,11 @@ class Group:
         """Return the number of entries applied since the last snapshot."""
         return self.raft.state.applied - self.snapshot_index()
 
+    def can_checkpoint(self) -> bool:
+        """Return whether a stream's replica has applied entries since its snapshot, and no repair needs them."""
+        is_settled = self.health is ReplicaHealth.WHOLE and self.work.download is None and not self.dropped
+        return is_settled and self.body_store is not None and self.entries() > 0
+
     def is_leaderless(self) -> bool:
         """Return whether the group has lost its quorum and has no leader.
 
@@ -380,6 +385,16 @@ class GroupLog(Log[E], Generic[E]):
             terms.pop()
         if self._journal is not None:
             self._journal.pending.append((index, terms[-1][1], before, after))
+
+    def needs_checkpoint(self) -> bool:
+        group = self._group
+        if group.has_other_voters() or not group.can_checkpoint():
+            return False
+        return group.stream_body_store.checkpoint_size <= TIMED_CHECKPOINT_MAX
+
+    def begin_checkpoint(self) -> None:
+        self._group.stream_body_store.plan_snapshot()
+        self._group.schedule_processing()
 
     def must_keep_entries_small(self) -> bool:
         return True

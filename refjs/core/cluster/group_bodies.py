@@ -329,6 +329,11 @@ class GroupBodies(BodyStore):
             self.gives_back, self._to_empty = True, usage.segments_to_compact()
         return self.gives_back
 
+    def plan_snapshot(self) -> None:
+        """Ask for a snapshot, whatever space it frees. Each snapshot starts files, so small ones are merged first."""
+        if not self.gives_back:
+            self.gives_back, self._to_empty = True, self.segments.usage.segments_to_merge()
+
     def drain_sparse_segment(self, replica: Replica) -> bool:
         """Move one batch of live messages out of a mostly unused segment file.
 

@@ -8,7 +8,7 @@ replica's lost messages from the other replicas.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import final
+from typing import Final, final
 
 from refjs.core.cluster import snapshot_download
 from refjs.core.cluster.full_disk import (
@@ -33,6 +33,9 @@ from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.codec import CorruptData
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage
+
+_SHUTDOWN_MAX: Final = 400
+"""The number of streams that get a snapshot at shutdown. Each snapshot waits for about five fsyncs."""
 
 
 @final
@@ -62,6 +65,17 @@ class GroupCompaction:
             self._apply_entries_and_run_maintenance(group, jetstream)
         except LostBodyError as error:
             self._logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
+
+    def compact_at_shutdown(self, jetstream: JetStream) -> None:
+        """Spare the next start a replay, first for the streams without another replica. May raise ``DiskError``."""
+        logs = self._logs
+        due = [group for group in logs.groups.values() if group.can_checkpoint()]
+        for group in sorted(due, key=_rank_for_shutdown)[:_SHUTDOWN_MAX]:
+            logs.disk.refresh_free_space()
+            is_applied = not group.committed and group.snapshot is None and group.raft.state.restoring is None
+            if is_applied and not logs.disk.is_low:
+                with suppress(LostBodyError):  # The next start repairs the index.
+                    self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
 
     def _apply_entries_and_run_maintenance(self, group: Group, jetstream: JetStream) -> None:
         if group.name == META:
@@ -239,6 +253,10 @@ class GroupCompaction:
                 self._logs.delete_left_group_markers()
         elif host is not None and group.body_store is not None:
             group.compact_to_index_snapshot(host.replica, size)
+
+
+def _rank_for_shutdown(group: Group) -> tuple[bool, int]:
+    return group.has_other_voters(), -group.entries()
 
 
 def _abort_snapshot_transfers(group: Group) -> None:

@@ -284,10 +284,18 @@ class Node:
                     group.raft.beat_now(now)
                     group.schedule_processing()
                 self.broker.take(event, now)
+                self._compact_at_shutdown()
             case JetStreamSwitched():
                 raise AssertionError("JetStream cannot be enabled or disabled at run time in a cluster")
             case _:  # the broker handles all other events
                 self.broker.take(event, now)
+
+    def _compact_at_shutdown(self) -> None:
+        if self.broker.jetstream is not None and not self._logs.fault:
+            try:
+                self._compaction.compact_at_shutdown(self.broker.jetstream)
+            except DiskError as error:
+                self._logs.fault = str(error)
 
     def _handle_peer_or_lifecycle_event(self, event: PeerEvent, now: Nanos) -> None:
         """Handle a peer becoming reachable or unreachable, the cluster's bootstrap, or this server's shutdown."""

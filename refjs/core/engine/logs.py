@@ -24,6 +24,7 @@ from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import LostMessage
 from refjs.core.types.profile import Profile
+from refjs.core.types.units import Nanos
 
 if TYPE_CHECKING:
     from refjs.core.replica.entries import GroupEntry
@@ -40,6 +41,8 @@ class Logs(ABC):
     """The disk that holds the logs."""
     gathers: bool = False
     """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
+    last_checkpoint_turn: Nanos = 0
+    """The latest time at which a stream has been told that it may begin a checkpoint."""
 
     @abstractmethod
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
@@ -143,8 +146,9 @@ class Logs(ABC):
     def synced(self) -> None:  # noqa: B027 - by default, no work waits for an fsync
         """Handle the completion of the most recently requested fsync."""
 
-    def prepare_restart(self) -> None:  # noqa: B027 - Raft logs are compacted often enough
-        """Make the next start faster, because the server is shutting down. Raise ``DiskError`` if a write fails."""
+    @abstractmethod
+    def prepare_restart(self) -> None:
+        """Write what spares the next start a replay. Raise ``DiskError`` if a write fails."""
 
     def end(self) -> None:  # noqa: B027 - Raft groups halt themselves
         """Stop accepting entries because the disk has failed."""
@@ -346,9 +350,14 @@ class LocalLogs(Logs):
 
     def prepare_restart(self) -> None:
         self.flush()
-        self.disk.refresh_free_space()
-        for log in () if self.disk.is_low else self._streams.values():
-            log.checkpoint_at_shutdown()
+        for _ in range(2):  # The second checkpoint stands in for the first, and must not become durable before it.
+            due = [log for log in self._streams.values() if not log.is_checkpointed()]
+            if due:
+                self.disk.sync_now()
+            for log in due:
+                self.disk.refresh_free_space()
+                if not self.disk.is_low:
+                    log.checkpoint_at_shutdown()
 
     def end(self) -> None:
         for log in self._streams.values():

@@ -1,118 +1,187 @@
-"""Replays the intact entries of a damaged log, so that each one keeps the outcome that clients were told.
+"""Replays the entries after a checkpoint, some of which may be lost (docs/run-the-server/durability.md).
 
-Standalone servers and clusters share these rules. Both record the stream's last sequence after each entry.
+Up to the first damage, every entry is applied as usual. After it, the state is no longer the one in which the entries
+were decided, so the replay applies only those whose effect does not depend on that state. It does not guess.
+
+Standalone servers and clusters share this replay. Both record the stream's last sequence after each entry.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import takewhile
+from typing import final
 
-from refjs.core.consumer.entries import Deliver
-from refjs.core.replica.entries import Adopt, ForConsumer, GroupEntry, PublishBatch, Publishes
-from refjs.core.replica.lost_updates import loosen_limits_if_update_is_lost
+from refjs.core.consumer.entries import Reconfigure, Reset
+from refjs.core.replica.damaged_state import recount_consumer_pending
+from refjs.core.replica.entries import (
+    Adopt,
+    CreateConsumer,
+    DeleteConsumer,
+    ForConsumer,
+    GroupEntry,
+    PublishBatch,
+    Publishes,
+    RestorePart,
+)
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.replica import Replica
-from refjs.core.stream.copied import MIRROR, Copied
-from refjs.core.stream.copying import is_duplicate_copy
-from refjs.core.stream.entries import Fire, MessageLost, Publish
-from refjs.core.stream.search import next_matching_message
+from refjs.core.replica.stream_bodies import may_stored_body_differ
+from refjs.core.stream import paging
+from refjs.core.stream.copied import Copied, PassOver
+from refjs.core.stream.entries import (
+    Configure,
+    DeleteMessage,
+    Expire,
+    Fire,
+    MessageLost,
+    Publish,
+    Purge,
+    PurgeRange,
+    TrimRange,
+)
 from refjs.core.stream.stream import Stream
+from refjs.core.types.config import Discard, Retention, StreamConfig
+from refjs.core.types.plain import decode_stream_config, encode_config
 from refjs.core.types.units import Seq
 
 
-def skip_lost_entry(replica: Replica, updates: list[Adopt], latest: AssignStream | None) -> None:
-    """Prepare a replica for the entries that follow a lost one, whatever the lost entry was.
+@final
+class Replay:
+    """One replay onto ``replica``. ``latest`` is the stream's assignment in the metadata, if that is known."""
 
-    ``updates`` holds the updates that the log still has, and ``latest`` is the stream's assignment in the metadata.
-    """
-    replica.restoring = False  # A restore without its last part would count as interrupted, which empties the stream.
-    if not replica.revision and updates and updates[0].revision > 1:
-        replica.revision = 1  # The first update must not be mistaken for the creation of the stream.
-    loosen_limits_if_update_is_lost(replica, updates, latest)
+    def __init__(self, replica: Replica, latest: AssignStream | None) -> None:
+        self._replica = replica
+        self._latest = latest
+        self.is_damaged = False
+        self._config = replica.stream.config
+        """After damage, the newest known configuration. The stream has a copy of it that removes no message."""
+        self._revision = 0
+        self._was_updated = False
+        """Whether the configuration has changed since the damage, so that an entry's configuration is unknown."""
+        self._is_adrift = False
+        """Whether the sequence of the next message is unknown."""
+        self._unplaced = 0
+        """The number of sequences that the skipped entries may have used since the replay has been adrift."""
 
+    def stop_trusting_state(self) -> None:
+        """Apply only independent entries from now on, because the state lacks something."""
+        if not self.is_damaged:
+            self.is_damaged, self._revision = True, max(self._replica.revision, 1)
+            self._config = self._replica.stream.config
+            if self._latest is not None:
+                self._adopt_if_newer(self._latest.config, self._latest.revision)
+            self._suspend_removals()
 
-def rewind_unused_stream(replica: Replica, last_seq: Seq) -> None:
-    """Reset an empty stream's last sequence to 0 if it is higher than ``last_seq``, which comes from the log.
+    def skip_lost_entries(self) -> None:
+        """Continue after entries that cannot be read."""
+        self.stop_trusting_state()
+        self._is_adrift = True
+        self._replica.restoring = False  # A restore without its last part would empty the stream.
 
-    A log replay begins with an empty stream whose next sequence is the configured ``first_seq``. After a restore or an
-    update, ``first_seq`` can be higher than the sequences of the messages in the log. The first log entry normally
-    corrects the stream's sequence. If that entry is lost, the replay would drop every message below ``first_seq``.
-    """
-    stream, store = replica.stream, replica.stream.store
-    if last_seq < store.last_seq == stream.config.first_seq - 1 and not len(store) and not replica.consumers:
-        replica.stream = Stream(replace(stream.config, first_seq=0), stream.created, stream.profile, store.body_store)
+    def resume_at(self, last_seq: Seq) -> None:
+        """Take the last sequence that was recorded before the next entry. Sequences that this skips count as lost."""
+        replica, stream = self._replica, self._replica.stream
+        if not self._is_adrift:
+            return
+        self._is_adrift, self._unplaced = False, 0
+        # The creation of the stream sets its first sequence, which a restore or an update can raise later.
+        if not replica.revision and not len(stream.store) and last_seq < stream.store.last_seq:
+            config = replace(stream.config, first_seq=0)
+            replica.stream = Stream(config, stream.created, stream.profile, stream.store.body_store)
+        replica.stream.lose(last_seq)
 
-
-def replay_entry_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq | None) -> None:
-    """Apply an entry after earlier entries were lost, with the outcome that clients were told.
-
-    ``last_seq`` is the stream's last sequence after the entry was first applied. Without it, a duplicate of a lost
-    message would now be stored, or a conditional publish refused, and all later messages would change their sequence.
-    ``last_seq`` is None if the log does not record it.
-    """
-    stream, messages = replica.stream, _messages_in_entry(entry)
-    if isinstance(entry, ForConsumer):
-        _restore_lost_deliveries(replica, entry)
-    if last_seq is None:
-        replica.apply(entry)
-    elif isinstance(entry, Copied):
-        _replay_copy(replica, entry, last_seq)
-    elif messages:
-        _replay_publishes(replica, messages, last_seq)
-    elif stream.store.last_seq < last_seq or not isinstance(entry, Fire):
-        stream.marker_seq_max = last_seq
-        replica.apply(entry)
-        stream.marker_seq_max = None
-
-
-def _restore_lost_deliveries(replica: Replica, entry: ForConsumer) -> None:
-    """Add the messages that a delivery would skip to ``entry``, because they would otherwise count as acknowledged."""
-    consumer, delivery, store = replica.consumers.get(entry.name), entry.entry, replica.stream.store
-    if consumer is None or not isinstance(delivery, Deliver) or delivery.revision != consumer.revision:
-        return
-    end, named = max(delivery.seqs, default=0), set(delivery.seqs)
-    undelivered, seq = list(takewhile(lambda each: each <= end, consumer.first)), consumer.next_seq
-    while seq <= end and (message := next_matching_message(store, consumer.filters, seq)) and message.seq <= end:
-        undelivered.append(message.seq)
-        seq = message.seq + 1
-    if not named.issuperset(undelivered):
-        delivery.seqs = sorted(named.union(undelivered))
-
-
-def _replay_publishes(replica: Replica, messages: list[Publish], last_seq: Seq) -> None:
-    store = replica.stream.store
-    for position, message in enumerate(messages):
-        if last_seq - store.last_seq == len(messages) - position:
-            replica.apply_unchecked(message)
-        elif store.last_seq < last_seq:
-            replica.apply(message)
+    def apply_entry(self, entry: GroupEntry, last_seq: Seq | None) -> None:
+        """Apply an entry, after which the stream had the last sequence ``last_seq``. None means that it is unknown."""
+        replica = self._replica
+        if self.is_damaged:
+            self._apply_if_independent(entry, last_seq)
         else:
-            store.add_stray(message.location)
+            self._apply_as_usual(entry)
+        if last_seq is not None and replica.stream.store.last_seq < last_seq:
+            self.stop_trusting_state()
+            replica.stream.lose(last_seq)
+        paging.make_room(replica.stream.store)
+
+    def finish(self, hidden: int = 0) -> None:
+        """Give the stream its limits back. A damaged end of the log may have used ``hidden`` more sequences."""
+        replica, config = self._replica, self._config
+        if self.is_damaged:
+            if self._is_adrift and config.mirror is None:  # A mirror requests the messages again.
+                replica.stream.lose(replica.stream.store.last_seq + self._unplaced + hidden)
+            # A change of the retention policy would remove the messages of a lost consumer.
+            replica.stream.config = replace(replica.stream.config, retention=config.retention)
+            # Replaced values must go first, or they would count towards the limits of the whole stream.
+            for each in (replace(config, max_msgs=-1, max_bytes=-1), config):
+                replica.apply(Configure(encode_config(each), 0))
+            replica.revision = replica.revision if replica.restoring else self._revision
+            recount_consumer_pending(replica)
+        replica.terminated.clear()
+
+    def _apply_as_usual(self, entry: GroupEntry) -> None:
+        """Apply an entry. If it needs a message that cannot be read, the messages that it stores are lost."""
+        replica, store = self._replica, self._replica.stream.store
+        before, failed_reads = store.last_seq, store.failed_reads
+        replica.apply(entry)
+        if store.failed_reads != failed_reads and store.last_seq > before:
+            replica.apply(TrimRange(before + 1, store.last_seq + 1, 0))
+            replica.stream.count_lost(list(range(before + 1, store.last_seq + 1)))
+            self.stop_trusting_state()
+
+    def _adopt_if_newer(self, config: bytes, revision: int) -> None:
+        if revision > self._revision:
+            self._config, self._revision, self._was_updated = decode_stream_config(config), revision, True
+
+    def _suspend_removals(self) -> None:
+        config = replace(self._config, max_msgs=-1, max_bytes=-1, max_msgs_per_subject=-1, retention=Retention.LIMITS)
+        if self._was_updated:  # The log also holds the deletions and purges that were refused.
+            config = replace(config, deny_delete=True, deny_purge=True)
+        self._replica.stream.config = config
+
+    def _apply_if_independent(self, entry: GroupEntry, last_seq: Seq | None) -> None:
+        replica, messages = self._replica, _messages_in_entry(entry)
+        if _is_independent_of_state(entry):
+            replica.apply(entry)
+        elif messages and self._stored_all_unchanged(entry, messages, last_seq):
+            for each in [entry] if isinstance(entry, Copied) else messages:
+                replica.apply_unchecked(each)
+        else:
+            for message in messages:
+                replica.stream.store.add_stray(message.location)
+            if isinstance(entry, Adopt):
+                replica.restoring = False
+                self._adopt_if_newer(entry.config, entry.revision)
+                self._suspend_removals()
+            has_markers = isinstance(entry, Expire) and self._config.subject_delete_marker_ttl > 0
+            if last_seq is None and (messages or has_markers or isinstance(entry, Fire)):
+                self._is_adrift, self._unplaced = True, self._unplaced + max(len(messages), 1)
+
+    def _stored_all_unchanged(self, entry: GroupEntry, messages: list[Publish], last_seq: Seq | None) -> bool:
+        """Return whether it is certain that the stream accepted each message of an entry, and stored it as it is."""
+        config, before = self._config, self._replica.stream.store.last_seq
+        rewrites = self._was_updated or config.subject_delete_marker_ttl > 0
+        if self._is_adrift or config.allow_msg_counter or (rewrites and any(map(may_stored_body_differ, messages))):
+            return False
+        if last_seq is None:
+            is_plain = not isinstance(entry, Copied) and not any(each.header_size for each in messages)
+            return is_plain and not self._was_updated and _accepts_plain_messages(config)
+        return last_seq > before if isinstance(entry, Copied) else last_seq - before == len(messages)
 
 
-def _replay_copy(replica: Replica, entry: Copied, last_seq: Seq) -> None:
-    """Replay a message of a mirror or a source, even if the copy that preceded it is lost."""
-    store = replica.stream.store
-    if store.last_seq < last_seq:
-        replica.apply_unchecked(entry)
-    elif entry.seq <= store.last_seq if entry.key == MIRROR else is_duplicate_copy(replica.stream, entry.message):
-        replica.apply(entry)  # This stores nothing, but it advances the position in the origin stream.
-    else:
-        store.add_stray(entry.message.location)
+def _accepts_plain_messages(config: StreamConfig) -> bool:
+    is_bounded = config.max_msgs > 0 or config.max_bytes > 0 or config.discard_new_per_subject
+    return not (config.sealed or config.max_msg_size >= 0 or (config.discard is Discard.NEW and is_bounded))
 
 
-def drop_unreadable_totals(replica: Replica, entry: GroupEntry) -> list[Seq]:
-    """Remove the unreadable counter totals that ``entry`` would add to, and return their sequences.
-
-    The increments of ``entry`` are then added to the newest readable total. Otherwise, the replay would refuse them.
-    """
-    stream, lost = replica.stream, list[Seq]()
-    for message in _messages_in_entry(entry) if stream.config.allow_msg_counter else ():
-        while (last := stream.last_message_on_subject(message.subject)) is not None and last.find_loss() is not None:
-            replica.apply(MessageLost(last.seq, stream.timestamp))
-            lost.append(last.seq)
-    return lost
+def _is_independent_of_state(entry: GroupEntry) -> bool:
+    """Return whether an entry names all that it changes, so that it cannot remove a message by mistake."""
+    if isinstance(entry, ForConsumer):
+        return isinstance(entry.entry, (Reconfigure, Reset))
+    if isinstance(entry, Purge):
+        return not entry.keep
+    return isinstance(
+        entry,
+        (CreateConsumer, DeleteConsumer, DeleteMessage, MessageLost, PassOver, PurgeRange, RestorePart, TrimRange),
+    )
 
 
 def _messages_in_entry(entry: GroupEntry) -> list[Publish]:

@@ -2,8 +2,9 @@
 
 On a standalone server, a proposed entry is committed immediately. ``flush`` writes the new entries at the end of the
 event loop turn, before any response is sent. Each new segment file begins with a checkpoint of the stream's state, so a
-restart has few entries to replay. Segment files that are no longer needed are deleted. If many messages are removed at
-once, the log reclaims their disk space without waiting for further writes.
+restart has few entries to replay. An idle or stopped stream ends with two equal checkpoints, and has none to replay.
+Segment files that are no longer needed are deleted. If many messages are removed at once, the log reclaims their disk
+space without waiting for further writes.
 
 Each log entry records the stream's last sequence, so losing part of the log does not change the sequences of later
 messages. The sequence numbers of messages in a damaged part of the log are never reused. The server logs the lost
@@ -16,34 +17,27 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.core.consumer.entries import Deliver
-from refjs.core.replica.damaged_replay import (
-    drop_unreadable_totals,
-    replay_entry_after_loss,
-    rewind_unused_stream,
-    skip_lost_entry,
-)
-from refjs.core.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
-from refjs.core.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
+from refjs.core.replica.damaged_state import drop_lost_references, recount_consumer_pending
+from refjs.core.replica.entries import ForConsumer, GroupCodec, GroupEntry, Publishes
 from refjs.core.replica.erasure import erase_stray_records, mark_for_erasure
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
 from refjs.core.replica.replica import Replica
+from refjs.core.replica.segment_replay import SegmentReplay, set_entry_location
 from refjs.core.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.cipher import Cipher
-from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.headroom import as_headroom_disk
-from refjs.core.storage.log import Log
-from refjs.core.storage.records import OVERHEAD, Damage
-from refjs.core.storage.segments import Hole, Opened, Segments
+from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
+from refjs.core.storage.records import Damage
+from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, paging
-from refjs.core.stream.copied import Copied, PassOver
-from refjs.core.stream.entries import Expire, MessageLost, Publish
+from refjs.core.stream.copied import PassOver
+from refjs.core.stream.entries import MessageLost, Publish
 from refjs.core.types.config import Compression, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import Nanos, Seq
 
@@ -70,13 +64,6 @@ _WASTED: Final = 3
 A few segments of unused space are normal if messages are added and removed at the same rate.
 """
 _STATES_KEPT: Final = 2
-REPLAYED_MAX: Final = 20_000
-_SUBJECTS_PER_ENTRY: Final = 20
-"""A shutdown writes a checkpoint if a restart would otherwise replay more than ``REPLAYED_MAX`` entries.
-
-Replaying one entry takes about as long as saving ``_SUBJECTS_PER_ENTRY`` subjects, so a stream with very many subjects
-tolerates a longer replay.
-"""
 _ABOVE_ANY_LIMIT: Final = 1 << 60
 _NO_OP: Final = GroupCodec().encode(PassOver(0))
 """An entry that has no effect in any version of refjs, so writing it needs no new store format."""
@@ -90,7 +77,7 @@ class StreamLog(Log[GroupEntry]):
     from applying the log.
     """
 
-    def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:
+    def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:  # noqa: PLR0915
         """Create the log object. The caller must call ``open`` before using the log."""
         self.replica: Replica
         self.lines: list[LogLine] = []
@@ -107,7 +94,6 @@ class StreamLog(Log[GroupEntry]):
         self._committed: list[tuple[int, GroupEntry]] = []
         self._newest: GroupEntry | None = None
         """The newest entry, until the next flush."""
-        self._seq_before_newest: Seq = 0
         self._is_touched = False
         self.has_promised = False
         """Whether the log holds an unflushed entry for which a client will receive a confirmation.
@@ -121,6 +107,10 @@ class StreamLog(Log[GroupEntry]):
         """The size of the newest segment's header, usage counts and second copies of index pages."""
         self._checkpoint_index = 1
         """The index of the first entry after the newest checkpoint."""
+        self._fallback_index = 0
+        """The same index for the checkpoint before it, which is used if the newest one is damaged."""
+        self._durable = self._syncing = 0
+        """The newest segment whose checkpoint is known to be durable. ``_syncing`` follows after the current fsync."""
         self._ended = False
         self._sparse = 0
         """The number of the segment that is being compacted, or 0 if there is none."""
@@ -129,7 +119,6 @@ class StreamLog(Log[GroupEntry]):
         """The index of the first entry that was proposed after the last flush."""
         self._postponed = 0
         self._checkpoint_config: StreamConfig | None = None
-        self._checkpoint_revision = 0
         self._to_empty: list[int] = []
         self._states_due = 0
         """The number of checkpoints that must still be written before compacted segments can be deleted."""
@@ -142,7 +131,8 @@ class StreamLog(Log[GroupEntry]):
         ``latest`` is the stream's assignment after its last update. It is used only if the log is damaged.
         """
         found = self._segments.open()
-        self.is_new, self._checkpoint_index = found.is_new, found.first_index
+        self.is_new = found.is_new
+        self._checkpoint_index, self._fallback_index = found.first_index, found.fallback_index
         self.replica = Replica(config, created, profile, self.body_store)
         if found.is_new:
             self._segments.roll_segment(b"")
@@ -150,17 +140,9 @@ class StreamLog(Log[GroupEntry]):
             self.replica = Replica.from_index_checkpoint(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
         lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
-        self._checkpoint_revision = self.replica.revision
-        totals: list[Seq] = []
-        self._replay(found, latest, totals)
-        if totals:
-            self._queue_log_message(
-                Level.ERROR,
-                f"the counter totals in messages {format_ranges(sorted(totals))} are lost, "
-                "so the later increments were added to the previous totals",
-            )
-        if self.lines:  # The replay reported damage.
-            recount_consumer_pending(self.replica)
+        is_replay_damaged = SegmentReplay(self.replica, latest, self._queue_log_message).replay_entries(found)
+        self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
+        self.replica.erased.clear()
         if found.torn_bytes:
             text = f"truncated {found.torn_bytes} bytes at the end of its log, which were never synced"
             self._queue_log_message(Level.WARN, text)
@@ -171,7 +153,7 @@ class StreamLog(Log[GroupEntry]):
         if lost:
             self._queue_log_message(Level.ERROR, lost)
         # A segment of an earlier format is not continued, because its checksums do not cover the position.
-        is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or lost or totals
+        is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or is_replay_damaged or lost
         if is_damaged or not self._segments.salt:
             self.checkpoint()
         if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
@@ -227,97 +209,8 @@ class StreamLog(Log[GroupEntry]):
         self.checkpoint()
         return not lost
 
-    def _replay(self, found: Opened, latest: AssignStream | None, totals: list[Seq]) -> None:
-        """Apply the entries after the checkpoint, and add the sequences of unreadable counter totals to ``totals``."""
-        updates: list[Adopt] | None = None
-        expected = found.first_index
-        holes = {hole.first: hole for hole in found.holes if hole.last == 0 or hole.first <= hole.last}
-        is_after_loss = len(self.replica.stream.store.lost) > 0
-        for position, (index, data, location) in enumerate(found.entries):
-            last: Seq = MARK.unpack_from(data)[0]
-            if index != expected:
-                rewind_unused_stream(self.replica, last)
-                self._skip_to(last, holes.get(expected))
-                updates = self._decode_config_updates(found) if updates is None else updates
-                skip_lost_entry(self.replica, updates, latest)
-                is_after_loss = True
-            # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
-            # originally accepted. A stream has no revision if its first entry was lost.
-            elif (self.replica.revision or is_after_loss) and last > self.replica.stream.store.last_seq:
-                self._skip_to(last, None, "a log entry depends on a lost message")
-                is_after_loss = True
-            expected = index + 1
-            try:
-                entry = self._codec.decode(data[MARK_SIZE:])
-            except CorruptData as error:
-                self._queue_log_message(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
-                continue
-            self._set_locations(entry, location)
-            if self.replica.stream.config.allow_msg_counter and _last_seq_after_entry(found, position) != last:
-                totals += drop_unreadable_totals(self.replica, entry)
-            if is_after_loss or totals:
-                replay_entry_after_loss(self.replica, entry, _last_seq_after_entry(found, position))
-            else:
-                self.replica.apply(entry)
-            paging.make_room(self.replica.stream.store)
-        self.replica.terminated.clear()
-        self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
-        self.replica.erased.clear()
-        self.replica.is_emptied = False
-        # If the newest checkpoint is damaged, the segment before it can end in a hole too. Each hole hides sequences.
-        for tail in [hole for hole in found.holes if hole.first == expected and hole.last == 0]:
-            self._skip_damaged_tail(tail, latest)
-        for hole in found.holes:
-            if 0 < hole.last < hole.first:
-                self._queue_log_message(
-                    Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected"
-                )
-
-    def _skip_damaged_tail(self, tail: Hole, latest: AssignStream | None) -> None:
-        """Skip every sequence that the damaged end of the log could have used."""
-        skip_lost_entry(self.replica, [], None)  # No later entry can enforce an outdated limit.
-        stream = self.replica.stream
-        config = stream.config if latest is None else decode_stream_config(latest.config)
-        if config.mirror is None:
-            self._skip_to(stream.store.last_seq + max(1, (tail.end - tail.at) // (OVERHEAD + MARK_SIZE)), tail)
-        else:  # A mirror would never copy the origin's messages that have the skipped sequences.
-            what = f"any messages after {stream.store.last_seq} are lost, and the mirror requests them again"
-            self._queue_log_message(Level.ERROR, f"{_describe_damage(tail)}; {what}")
-
-    def _decode_config_updates(self, found: Opened) -> list[Adopt]:
-        updates: list[Adopt] = []
-        for record in found.entries:
-            with suppress(CorruptData):  # The replay reports the entry.
-                entry = self._codec.decode(record[1][MARK_SIZE:])
-                if isinstance(entry, Adopt):
-                    updates.append(entry)
-        return updates
-
-    def _skip_to(self, last: Seq, hole: Hole | None, why: str = "log entries are missing") -> None:
-        """Skip a damaged part of the log, and report the sequences of the messages in that part as lost."""
-        first = self.replica.stream.store.last_seq + 1
-        self.replica.stream.lose(last)
-        where = why if hole is None else _describe_damage(hole)
-        what = (
-            f"messages {first} to {last} are lost" if first <= last else "only changes other than new messages are lost"
-        )
-        self._queue_log_message(Level.ERROR, f"{where}; {what}")
-
     def _queue_log_message(self, level: Level, text: str) -> None:
         self.lines.append(LogLine(level, f"JetStream stream {self._called}: {text}"))
-
-    def _set_locations(self, entry: GroupEntry, location: int) -> None:
-        """Give each message in ``entry`` the disk location at which the entry is stored."""
-        if isinstance(entry, Publish):
-            entry.location = location
-        elif isinstance(entry, Copied):
-            entry.message.location = location
-        elif isinstance(entry, PublishBatch):
-            for publish in entry.messages:
-                publish.location = -location
-        elif isinstance(entry, RestorePart):
-            for message in entry.messages:
-                message.location = -location
 
     # -- proposing ----------------------------------------------------------------------------------------------
 
@@ -327,14 +220,13 @@ class StreamLog(Log[GroupEntry]):
         segments = self._segments
         index = segments.next_index
         self._newest = entry
-        self._seq_before_newest = self.replica.stream.store.last_seq
-        mark = self._seq_before_newest.to_bytes(MARK_SIZE, "little")
+        mark = self.replica.stream.store.last_seq.to_bytes(MARK_SIZE, "little")
         if isinstance(entry, Publish):
             entry.location = segments.append(index, mark + self._codec.publishes.encode(entry))
         elif isinstance(entry, Publishes):
             index = self._append_row(entry.messages)
         else:
-            self._set_locations(entry, segments.append(index, mark + self._codec.encode(entry)))
+            set_entry_location(entry, segments.append(index, mark + self._codec.encode(entry)))
         self._committed.append((index, entry))
         if not self.has_promised and not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver)):
             self.has_promised = True
@@ -417,16 +309,14 @@ class StreamLog(Log[GroupEntry]):
             self._segments.append(self._segments.next_index, MARK.pack(self.replica.stream.store.last_seq) + _NO_OP)
 
     def _needs_last_seq_record(self, entry: GroupEntry) -> bool:
-        """Return whether a replay of a damaged log could misjudge how many sequences the newest entry has used."""
-        stream = self.replica.stream
-        # The loss of an update would bring back the previous limits. Revision 1 is the creation.
-        is_updated = self.replica.revision > max(self._checkpoint_revision, 1)
+        """Return whether the newest entry does not itself show how many sequences it has used."""
         if isinstance(entry, (Publish, Publishes)):
             message = entry if isinstance(entry, Publish) else entry.messages[-1]
-            return is_updated or message.header_size > 0 or not stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
-        if isinstance(entry, (PublishBatch, Copied)) or stream.store.last_seq != self._seq_before_newest:
-            return True
-        return isinstance(entry, (Expire, Adopt)) and (is_updated or stream.config.subject_delete_marker_ttl > 0)
+            # After damage, a replay does not know in which configuration the entries before an update were decided.
+            is_updated = self.replica.stream.config is not self._checkpoint_config and self.replica.revision > 1
+            takes_all = self.replica.stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
+            return is_updated or message.header_size > 0 or not takes_all
+        return not isinstance(entry, ForConsumer)
 
     def _flush_on_low_space(self) -> bool:
         """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
@@ -466,17 +356,32 @@ class StreamLog(Log[GroupEntry]):
         if self._sparse:
             self._compact_segment(_MOVED_MAX)
             self.write()
-        elif not self._write_pages_before_checkpoint():
+        # Recovery can tell that a checkpoint has outlived its data only if the checkpoint before it is durable.
+        elif self._durable == self._segments.number and not self._write_pages_before_checkpoint():
             self.checkpoint()
             self._states_due -= 1
             self._segments.usage.mark_compaction_finished()
 
     def schedule_maintenance(self) -> None:
-        """Request a flush if there is disk space to reclaim or a segment to compress."""
+        """Request a flush if there is disk space to reclaim, a checkpoint to write or a segment to compress."""
         is_low = self._headroom.is_low or self._reclaimer is not None
         if (is_low or self._plan_reclaim_if_wasteful() or self._has_segments_to_compress()) and not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
+
+    def is_checkpointed(self) -> bool:
+        """Return whether a restart would replay no entry, even if the newest checkpoint were damaged."""
+        return self._ended or self._segments.next_index in (self._fallback_index, 1)
+
+    def needs_checkpoint(self) -> bool:
+        return not self.is_checkpointed() and self._checkpoint_size <= TIMED_CHECKPOINT_MAX
+
+    def begin_checkpoint(self) -> None:
+        # Each checkpoint starts a file, so the small files are merged first.
+        if not self._headroom.is_low and not self._states_due:
+            self._to_empty = self._segments.usage.segments_to_merge()
+        self._states_due = 0 if self._headroom.is_low else _STATES_KEPT
+        self.schedule_maintenance()
 
     def _write_pages_before_checkpoint(self) -> bool:
         """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
@@ -529,18 +434,19 @@ class StreamLog(Log[GroupEntry]):
         segments.usage.record_end_index_and_seq(segments.number, segments.next_index, stream.store.last_seq)
         segments.advance()
         checkpoint = self.replica.index()
-        self._checkpoint_size, self._checkpoint_index = len(checkpoint), segments.next_index
+        self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
+        self._checkpoint_size = len(checkpoint)
         self._headroom.reserve_for_checkpoint(len(checkpoint))
         segments.roll_segment(checkpoint)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
-        self._checkpoint_revision = self.replica.revision
         segments.usage.record_msg_id_range(segments.number, stream.msg_id_seq_bounds())
 
     def checkpoint_at_shutdown(self) -> None:
-        """Write a checkpoint if the next start would have many entries to replay. Call this at shutdown."""
-        most = max(REPLAYED_MAX, len(self.replica.stream.store.subjects) // _SUBJECTS_PER_ENTRY)
-        if not self._ended and self._segments.next_index - self._checkpoint_index > most:
-            self.checkpoint()
+        """Write a checkpoint at once. ``is_checkpointed`` needs a second one, which must follow an fsync."""
+        if self._segments.next_index != self._checkpoint_index:
+            with suppress(LostBodyError):  # Part of the index is damaged, which the next startup reports.
+                compaction.merge_small_segments(self.replica.stream.store, self._segments.usage)
+        self.checkpoint()
 
     def _compact_segment(self, most: int) -> None:
         """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
@@ -553,6 +459,7 @@ class StreamLog(Log[GroupEntry]):
 
     def removable_segments(self) -> list[int]:
         """Return the segments that can be removed after the data written by ``flush`` is durable."""
+        self._syncing = self._segments.number
         return self._segments.usage.segments_to_delete()
 
     def delete_unused_segments(self, among: list[int] | None = None) -> None:
@@ -561,6 +468,7 @@ class StreamLog(Log[GroupEntry]):
         Call ``delete_unused_segments`` only after the checkpoints that replace the old segments are durable.
         """
         if not self._ended:
+            self._durable = self._syncing
             self._segments.remove_marked_for_deletion(among)
             self.schedule_maintenance()
 
@@ -569,19 +477,6 @@ class StreamLog(Log[GroupEntry]):
         self._ended = True
 
 
-def _last_seq_after_entry(found: Opened, position: int) -> Seq | None:
-    """Return the stream's last sequence after the entry at ``position`` was first applied, or None if it is unknown."""
-    if position + 1 == len(found.entries):
-        return None
-    (index, data, _), (next_index, next_data, _) = found.entries[position : position + 2]
-    after: Seq = MARK.unpack_from(next_data)[0]
-    return after if next_index == index + 1 or data[:MARK_SIZE] == next_data[:MARK_SIZE] else None
-
-
 def _describe_sequences(seqs: list[Seq]) -> str:
     """Return the start of a log message about the sequences ``seqs``, such as "message 5 is"."""
     return f"message {seqs[0]} is" if len(seqs) == 1 else f"{len(seqs)} messages from {seqs[0]} to {seqs[-1]} are"
-
-
-def _describe_damage(hole: Hole) -> str:
-    return f"{hole.file} is damaged from byte {hole.at} to {hole.end} ({hole.reason})"

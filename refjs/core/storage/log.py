@@ -20,6 +20,8 @@ from refjs.core.types.message import StoredMessage
 E = TypeVar("E")
 _LONG: Final = 1 << 20
 """The size in bytes below which a log is never compacted, however small its snapshot would be."""
+TIMED_CHECKPOINT_MAX: Final = 1 << 20
+"""A larger checkpoint would delay clients, so only the size of the log or a shutdown causes the next one."""
 
 
 class Codec(Protocol[E]):
@@ -81,6 +83,13 @@ class Log(ABC, Generic[E]):
         Each snapshot is returned only once.
         """
         return None
+
+    def needs_checkpoint(self) -> bool:
+        """Return whether the log has entries after its last checkpoint, and no other server has a copy of them."""
+        return False
+
+    def begin_checkpoint(self) -> None:
+        """Write a checkpoint in the following turns, unless the disk is low on space."""
 
     def needs_compaction(self) -> bool:
         """Return whether the log has grown enough that the state machine should call ``compact``.

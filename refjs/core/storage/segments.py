@@ -97,6 +97,8 @@ class Opened:
     checkpoint: bytes = b""
     first_index: int = 1
     """The index of the first entry after the checkpoint."""
+    fallback_index: int = 0
+    """The same index for the checkpoint before it, or 0 if that checkpoint is missing or damaged."""
     entries: list[tuple[int, bytes, int]] = field(default_factory=list)
     holes: list[Hole] = field(default_factory=list)
     torn_bytes: int = 0
@@ -199,7 +201,9 @@ class Segments:
                 continue
             after.append((number, data, begin))
             if not problem:
-                found.lacks_fallback |= self.former in self.usage and not self._has_intact_checkpoint(self.former)
+                if self.former in self.usage:
+                    found.fallback_index = self._first_index_if_checkpoint_intact(self.former)
+                    found.lacks_fallback |= not found.fallback_index
                 self._remove_leftover_segments(numbers[:position])
                 break
             found.holes.append(Hole(self.name(number), 0, begin, 2, 1, problem))
@@ -212,17 +216,19 @@ class Segments:
         self._uncompressed = dict.fromkeys([number for number in numbers if self.usage.size(number)])
         return found
 
-    def _has_intact_checkpoint(self, number: int) -> bool:
-        """Return whether the checkpoint of a segment passes its checksum. The records are not read."""
+    def _first_index_if_checkpoint_intact(self, number: int) -> int:
+        """Return the index of a segment's first entry, or 0 if its checkpoint fails its checksum."""
         name = self.name(number)
         try:
             head = self.disk.read_part(name, 0, HEADER_SIZE)
             if not _has_intact_header(head):
-                return False
+                return 0
             data = head + self.disk.read_part(name, HEADER_SIZE, _HEADER.unpack_from(head)[5])
         except Unreadable:
-            return False
-        return self.names.serial_for_number(number) == 1 or self._find_checkpoint(number, data) is not None
+            return 0
+        first_index: int = _HEADER.unpack_from(head)[4]
+        is_intact = self.names.serial_for_number(number) == 1 or self._find_checkpoint(number, data) is not None
+        return first_index if is_intact else 0
 
     def _find_checkpoint(self, number: int, data: bytes) -> bytes | None:
         """Return the stored checkpoint of a segment whose header is intact, or None if it fails its checksum."""
@@ -343,7 +349,7 @@ class Segments:
     def _read_checkpoint(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
         """Load the checkpoint of a segment. Return the offset of its first record and any problem found."""
         if not _has_intact_header(data):
-            return HEADER_SIZE, "the header fails its checksum"
+            return len(data) if _ends_with_checkpoint(data) else HEADER_SIZE, "the header fails its checksum"
         magic, version, is_sealed, itself, first_index, length, _ = _HEADER.unpack_from(data)
         begin = HEADER_SIZE + length
         if magic != _MAGIC or itself != self.names.serial_for_number(number):
@@ -716,6 +722,12 @@ class Segments:
         self.disk.overwrite_ranges(self.name(number), patches)
         self._uncompressed[number] = None
         self._clear_caches()
+
+
+def _ends_with_checkpoint(data: bytes) -> bool:
+    """Return whether a segment file ends with the size of its checkpoint. A record ends with a much larger number."""
+    room = len(data) - HEADER_SIZE - _SIZE.size
+    return room > 0 and 0 < _SIZE.unpack_from(data, len(data) - _SIZE.size)[0] <= room
 
 
 def _has_intact_header(data: bytes) -> bool:

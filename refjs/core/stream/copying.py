@@ -25,12 +25,6 @@ def check_can_store_copy(stream: Stream, entry: Publish, *, mirrored: bool) -> A
     return _check_copied_message(stream, entry, rollup, mirrored=mirrored)
 
 
-def is_duplicate_copy(stream: Stream, entry: Publish) -> bool:
-    """Return whether a source would drop a message because its ID is in the duplicate window."""
-    conditions = _parse_publish_headers(entry)
-    return conditions is not None and bool(conditions.msg_id and stream.window.find(conditions.msg_id, entry.timestamp))
-
-
 def copy(
     stream: Stream, entry: Publish, seq: Seq, *, wanted: bool, remembers_id: bool = False, checked: bool = False
 ) -> PublishOutcome:

@@ -119,6 +119,8 @@ class MessageStore(Home):
         """The messages that were lost with an index page, because their records were not found either."""
         self.rebuilt = 0
         """The number of index pages that had to be rebuilt from the records when the index was loaded."""
+        self.failed_reads = 0
+        """The number of times that the body of a message has turned out to be lost."""
 
         # Incremental work: see ``stream.incremental``.
         self.discarded: Discarded[SubjectChain] = Discarded()
@@ -341,10 +343,12 @@ class MessageStore(Home):
         except LostBodyError as error:
             if self.body_store.is_strict:
                 raise
+            self.failed_reads += 1
             raise LostMessage(message.seq, str(error)) from error
         if len(body) != message.size:  # The record of the message's deletion was lost, but its erasure was not.
             if self.body_store.is_strict:
                 raise LostBodyError(_ERASED)
+            self.failed_reads += 1
             raise LostMessage(message.seq, _ERASED)
         return body
 

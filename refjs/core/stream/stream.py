@@ -88,11 +88,6 @@ class Stream:
         self.lost: list[Seq] = []
         """The most recent messages that were removed since the server started because no disk could read them."""
         self.lost_bytes = 0
-        self.marker_seq_max: Seq | None = None
-        """The highest sequence that a delete marker may use. Only the replay of a damaged log sets a limit.
-
-        A lost message can leave its subject empty, and the extra marker would take the sequence of the next message.
-        """
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """The messages that were removed since the last call of ``take_removed_messages``."""
@@ -486,8 +481,6 @@ class Stream:
         if gone.subject in self.store.subjects or gone.find_loss() is not None:
             return
         if _is_delete_marker(gone.headers(), entry.marker_rules):
-            return
-        if self.marker_seq_max is not None and self.store.last_seq >= self.marker_seq_max:
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
         block = build(b"", [(_REASON, b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])

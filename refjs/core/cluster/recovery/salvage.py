@@ -10,17 +10,10 @@ from refjs.core.cluster.logs import ClusterLogs
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
 from refjs.core.raft.messages import Entry, EntryKind, Snapshot
-from refjs.core.replica.damaged_replay import (
-    drop_unreadable_totals,
-    replay_entry_after_loss,
-    rewind_unused_stream,
-    skip_lost_entry,
-)
-from refjs.core.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
-from refjs.core.replica.entries import Adopt, GroupCodec
-from refjs.core.replica.locations import count_messages
+from refjs.core.replica.damaged_replay import Replay
+from refjs.core.replica.damaged_state import drop_lost_references, format_ranges
+from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.replica import Replica
-from refjs.core.stream import paging
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.units import Seq
@@ -57,36 +50,18 @@ def apply_readable_entries(
     facts, codec = bodies.read_journal(), GroupCodec()
     replica = _restore_or_create_replica(bodies, checkpoint, host)
     drop_lost_references(replica)
-    updates = _read_assignment_updates(entries, last)
-    # Several replicas must rebuild the same state, but their copies of the metadata can differ.
-    latest = host.assignment if len(host.assignment.replica_servers()) == 1 else None
-    is_adrift, dropped = False, 0
+    replay = Replay(replica, host.assignment)
+    if replica.stream.store.lost:
+        replay.stop_trusting_state()
     for index in range(group.snapshot_index() + 1, last + 1):
         entry, fact = entries.get(index), facts.get(index)
-        if fact is not None and (replica.revision or entry is None or is_adrift):
-            last_seq = fact.before if entry is not None else fact.after
-            rewind_unused_stream(replica, last_seq)
-            replica.stream.lose(last_seq)
-            is_adrift, dropped = False, 0
         if entry is None:
-            is_adrift = fact is None
-            skip_lost_entry(replica, updates, latest)
-        elif entry.kind is EntryKind.NORMAL:
-            decoded = codec.decode(entry.data)
-            if fact is None or fact.after > fact.before:
-                drop_unreadable_totals(replica, decoded)
-            if fact is not None:
-                replay_entry_after_loss(replica, decoded, fact.after)
-                replica.stream.lose(fact.after if replica.revision else 0)
-            elif is_adrift and count_messages(decoded):
-                dropped += count_messages(decoded)
-            else:
-                replay_entry_after_loss(replica, decoded, None)
-            paging.make_room(replica.stream.store)
-    if is_adrift and replica.stream.config.mirror is None:  # A mirror fetches the messages again.
-        replica.stream.lose(replica.stream.store.last_seq + dropped + hidden)
-    recount_consumer_pending(replica)
-    replica.terminated.clear()
+            replay.skip_lost_entries()
+        if fact is not None:
+            replay.resume_at(fact.after if entry is None else fact.before)
+        if entry is not None and entry.kind is EntryKind.NORMAL:
+            replay.apply_entry(codec.decode(entry.data), None if fact is None else fact.after)
+    replay.finish(hidden)
     if replica.erased or bodies.segments.usage.is_erasing:
         bodies.mark_for_erasure(replica.erased)
         bodies.move_messages_before_erase(replica.stream.store)
@@ -100,16 +75,6 @@ def _restore_or_create_replica(bodies: GroupBodies, checkpoint: bytes, host: Str
         return bodies.restore(checkpoint, profile)
     bodies.clear()
     return Replica(decode_stream_config(assignment.config), assignment.timestamp, profile, bodies)
-
-
-def _read_assignment_updates(entries: dict[int, Entry], last: int) -> list[Adopt]:
-    codec, updates = GroupCodec(), list[Adopt]()
-    for index in sorted(entries):
-        if index <= last and entries[index].kind is EntryKind.NORMAL:
-            decoded = codec.decode(entries[index].data)
-            if isinstance(decoded, Adopt):
-                updates.append(decoded)
-    return updates
 
 
 def _describe_lost_messages(lost: list[Seq]) -> str:

@@ -10,6 +10,7 @@ from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
 from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
+from refjs.core.consumer.entries import Reconfigure, Reset
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.observer import apply_entry_and_notify
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
@@ -30,6 +31,7 @@ from refjs.core.jetstream.streams.admission import (
 from refjs.core.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.core.jetstream.streams.background_work import BackgroundWork
 from refjs.core.jetstream.streams.batch_entries import make_batch_entry, propose_fast_message
+from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
@@ -125,6 +127,7 @@ class StreamHost(SweptStream):
         )
         self._expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
+        self._checkpoints = CheckpointTimer(engine, self._begin_checkpoint)
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
         self._mapping = make_subject_mapping(engine, account, config)
@@ -185,6 +188,7 @@ class StreamHost(SweptStream):
     def discard(self) -> None:
         """Delete all local data of a stream that was removed or could not be restored."""
         self._background.cancel()
+        self.engine.timers.cancel_and_release(self._checkpoints.timer)
         self.engine.logs.drop_group(self.assignment)
         self.replica.stream.free_memory()
         self.engine.free_discarded_messages(self.replica.stream.store.discarded)
@@ -369,8 +373,15 @@ class StreamHost(SweptStream):
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
             self._refuse_publish(reply, refused)
+        elif config.allow_msg_counter and (loss := self._find_lost_total(subject)) is not None:
+            self.remove_unreadable_message(loss)
+            self._refuse_publish(reply, table.MESSAGE_COUNTER_BROKEN)
         else:
             self._propose_messages(message, [reply])
+
+    def _find_lost_total(self, subject: Subject) -> LostMessage | None:
+        total = self.replica.stream.last_message_on_subject(subject)
+        return None if total is None else total.find_loss()
 
     def _can_fast_batch_report_error(self, error: ApiError) -> bool:
         """Return whether a fast batch reports ``error`` itself (STR-FST-011).
@@ -463,6 +474,10 @@ class StreamHost(SweptStream):
             self.replica.late_counts.are_allowed = self.engine.incremental
             if not self.log.hands_over():
                 self._acks.forget()
+        if committed:
+            self._checkpoints.has_new_entries = True
+        if self._checkpoints.timer.deadline is None and self.log.needs_checkpoint():
+            self._checkpoints.wait_until_idle()
         while committed:
             for index, entry in committed:
                 if self.quota.limits_bytes:
@@ -482,10 +497,8 @@ class StreamHost(SweptStream):
                     self._acks.send_acks_after_stepdown(
                         index, outcome, is_counter=self.replica.stream.config.allow_msg_counter
                     )
-                if isinstance(entry, Adopt):
-                    self._on_config_applied(entry)
-                elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
-                    self.engine.free_discarded_messages(self.replica.stream.store.discarded)
+                if not isinstance(entry, (Publish, Publishes)):
+                    self._follow_up_on_every_replica(entry)
             committed = self.log.take_committed()
         while self.replica.erased:
             self.log.erase(self.replica.erased.pop())
@@ -493,6 +506,24 @@ class StreamHost(SweptStream):
             self.engine.timers.set(self._background.spilling, self.engine.now + 1)
         if self.replica.late_counts.tallies and self._background.counting.deadline is None:
             self.engine.timers.set(self._background.counting, self.engine.now + 1)
+
+    def _follow_up_on_every_replica(self, entry: GroupEntry) -> None:
+        if isinstance(entry, ForConsumer):
+            is_change = isinstance(entry.entry, (Reconfigure, Reset))
+        else:
+            is_change = isinstance(entry, (Adopt, CreateConsumer, DeleteConsumer, Purge))
+            if isinstance(entry, Adopt):
+                self._on_config_applied(entry)
+            elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
+                self.engine.free_discarded_messages(self.replica.stream.store.discarded)
+        if is_change and self.log.needs_checkpoint():
+            self._checkpoints.expedite_checkpoint()
+
+    def _begin_checkpoint(self) -> bool:
+        is_needed = self.log.needs_checkpoint()
+        if is_needed:
+            self.log.begin_checkpoint()
+        return is_needed
 
     def check_invariants(self) -> None:
         """Assert the replica's invariants, and assert that a follower has no leftover leader state.
