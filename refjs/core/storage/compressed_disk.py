@@ -2,7 +2,7 @@
 
 The compressed form of the file ``<name>`` is ``<name>z``. It is a sequence of records (``storage.records``): the
 offset of the table, one record for each *block* of about 32 KiB, and the table of the blocks. A damaged block loses
-only its own range of the file. If the table is damaged, it is rebuilt from the blocks.
+only its own range of the file, and one flipped bit in it is corrected. A damaged table is rebuilt from the blocks.
 
 A block holds the numbers and the decrypted data of its records, because checksums and ciphertext do not compress. The
 block has a checksum of its own and is encrypted as a whole. Reading a block encrypts and frames its records again.
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import zlib
 from bisect import bisect_right
+from contextlib import suppress
 from struct import Struct
 from typing import Final, TypeAlias, final
 
@@ -24,6 +25,7 @@ from refjs.core.storage.disk import Disk
 from refjs.core.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
+    correct_flipped_bit,
     encode_record,
     next_intact_record_offset,
     parse_data_length,
@@ -167,7 +169,7 @@ class CompressedDisk:
                 except WrongKey:  # An erased record is not encrypted.
                     tag, piece = _NOT_A_RECORD, data[at:end]
             is_apart = tag == 1 and piece.startswith(job.apart)
-            if tags and (is_apart or at - begin >= _BLOCK):
+            if tags and (is_apart or max(at - begin, end - at) >= _BLOCK):
                 self._compress_and_add_block(job, tags, pieces, base + at, _DEFLATE)
                 tags, pieces, begin = [], [], at
             if is_apart:
@@ -239,7 +241,9 @@ class CompressedDisk:
         if data is None:
             start, position = table.starts[block], table.positions[block]
             size = table.starts[block + 1] - start
-            stored = self._read_record(name, position, table.positions[block + 1] - position, start + 1)
+            length = table.positions[block + 1] - position
+            stored = self._read_record(name, position, length, start + 1)
+            stored = stored or self._correct_block(name, position, length, start + 1)
             try:
                 data = self._decompress_block(name, start, stored)
             except (CorruptData, WrongKey, zlib.error):
@@ -257,6 +261,15 @@ class CompressedDisk:
         found = parse_record(data, 0, len(data), salt_at_offset(salt_for_file(name + SUFFIX), position))
         is_intact = found.size >= 0 and not found.problem and found.number == number
         return data[FRAME_SIZE : FRAME_SIZE + found.size] if is_intact else b""
+
+    def _correct_block(self, name: str, position: int, size: int, number: int) -> bytes:
+        """Return a deflated block that has one flipped bit, or empty bytes. zlib's checksum verifies the correction."""
+        salt = salt_at_offset(salt_for_file(name + SUFFIX), position)
+        block = correct_flipped_bit(self._disk.read_part(name + SUFFIX, position, size), number, salt)
+        with suppress(CorruptData):
+            if block is not None and Reader(block).u64s()[1:2] == [_DEFLATE]:
+                return block
+        return b""
 
     def _decompress_block(self, name: str, at: int, block: bytes) -> bytes:
         reader, cipher = Reader(block), self._cipher

@@ -43,6 +43,9 @@ OVERHEAD: Final = FRAME_SIZE + len(_CLOSE)
 """The number of bytes that a record occupies in addition to its data."""
 _COMBINED_MAX: Final = 8
 """The number of differing bytes up to which two copies are combined. Each doubles the chance of a false match."""
+_POLYNOMIAL: Final = 0xEDB88320
+_CORRECTED_MAX: Final = 80 << 10
+"""The size of the largest record in which a flipped bit is searched for. The search takes one step for each bit."""
 TORN: Final = -1
 BAD_FRAME: Final = -2
 UNSALTED: Final = 0
@@ -167,6 +170,27 @@ def merge_damaged_copies(head: bytes, one: bytes, other: bytes) -> bytes | None:
         if _crc32(data) == checksum:
             return bytes(data)
     return None
+
+
+def correct_flipped_bit(record: bytes, number: int, salt: int) -> bytes | None:
+    """Return the data of the intact record ``number`` that differs from ``record`` in one bit, if there is one.
+
+    Other damage gives a wrong result about once in 2**32 divided by the record's bits. The caller therefore needs a
+    second check of the data.
+    """
+    if not OVERHEAD <= len(record) <= _CORRECTED_MAX:
+        return None
+    data = bytearray(record[FRAME_SIZE:-1])
+    # A CRC is linear, so its change depends only on the distance of the flipped bit from the end.
+    change: int = _crc32(data) ^ _FRAME.unpack_from(record)[2]
+    effect = _POLYNOMIAL
+    for bit in range(8 * len(data) - 1, -1, -1):
+        if effect == change:
+            data[bit >> 3] ^= 1 << (bit & 7)
+            break
+        effect = effect >> 1 ^ (_POLYNOMIAL if effect & 1 else 0)
+    difference = int.from_bytes(encode_record(number, bytes(data), salt), "little") ^ int.from_bytes(record, "little")
+    return bytes(data) if difference.bit_count() == 1 else None
 
 
 def next_intact_record_offset(data: bytes, at: int, written: int, salt: int) -> int:
