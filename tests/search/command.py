@@ -1,6 +1,6 @@
 """``make search``: give new random traces to the judges of refjs, and save the traces that fail.
 
-The judges reference, simulator, storage and replay are deterministic, and run by default. The judges oracle and
+The judges reference, simulator, storage, replay and flips are deterministic, and run by default. The judges oracle and
 reference-on-nats-server run only with --judge, because they also report the bugs and races of nats-server.
 
 exit codes:
@@ -34,7 +34,7 @@ from tests.search.in_process import Outcome
 from tests.search.judge import Judge
 from tests.search.pairs import Pairs
 
-_DEFAULT: Final = ("reference", "simulator", "storage", "replay")
+_DEFAULT: Final = ("reference", "simulator", "storage", "replay", "flips")
 _ON_SERVER: Final = "reference-on-nats-server"
 _IN_PROCESS: Final = (*_DEFAULT, _ON_SERVER)
 _WITH_SERVER: Final = ("oracle", _ON_SERVER)

@@ -1,16 +1,17 @@
-"""Judges how a standalone server replays a stream's log after one range of it is damaged.
+"""Judges what damage after a stream's last checkpoint costs on a standalone server.
 
-The storage model has one stream, no timers and a few faults in each trace. This judge plays traces with mirrors,
-sources, consumers and timers, and copies the disk after each write. It then damages many ranges, one in each restart.
+The promise is in docs/run-the-server/durability.md, and ``flips`` judges its first half. This judge plays traces with
+mirrors, sources, consumers and timers, and copies the disk after each write. It then damages many ranges of the log,
+one in each restart.
 """
 
 from __future__ import annotations
 
+import re
 from itertools import pairwise
 from random import Random
 from typing import Final, NamedTuple
-
-import pytest
+from unittest.mock import patch
 
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER
@@ -19,9 +20,10 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import Trace
 from refjs.control.core_state import list_stream_hosts
-from refjs.core.consumer.entries import Acknowledge, ExhaustDeliveries, Reconfigure, Reset, Terminate
+from refjs.core.consumer.entries import Reconfigure, Reset
 from refjs.core.engine.events import Effect, Event
 from refjs.core.jetstream.backups import backup_content
+from refjs.core.replica.damaged_replay import Replay
 from refjs.core.replica.entries import (
     Adopt,
     CreateConsumer,
@@ -38,27 +40,22 @@ from refjs.core.replica.stream_log import StreamLog
 from refjs.core.storage.body_store import SEGMENT_SHIFT
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.records import FRAME_SIZE
-from refjs.core.stream.copied import PassOver
-from refjs.core.stream.entries import Expire, Fire, Publish, Purge
-from refjs.core.stream.stream import Stream
-from refjs.core.types.config import Retention, StreamConfig
-from refjs.core.types.message import StoredMessage
+from refjs.core.stream.copied import Copied
+from refjs.core.stream.entries import Expire, Fire, Publish
+from refjs.core.types.config import DeliverPolicy
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import Nanos, Seq
 from tests.search.judge import Judge, Verdict
+from tests.search.stream_contents import Content, read_messages, read_unacked
 
 FIXED: Final = {**ANY_SERVER, Option.JETSTREAM: True, Option.FILE: True, Option.LONG: False, Option.LARGE: False}
+_REWRITING: Final = re.compile(rb"Nats-(Incr|Schedule|TTL)")
+_STARTS_AT_LAST: Final = (DeliverPolicy.LAST, DeliverPolicy.LAST_PER_SUBJECT)
+_ALL: Final = "*"
 _RESTARTS_MAX: Final = 100
 _DAMAGED_ENTRIES: Final = (1, 2, 3)
 """The numbers of consecutive entries that one damaged range covers."""
-
-
-class _Message(NamedTuple):
-    """The body is omitted, because a replay recomputes the totals of a counter."""
-
-    subject: bytes
-    timestamp: Nanos
 
 
 class _Entry(NamedTuple):
@@ -77,11 +74,11 @@ class _Moment(NamedTuple):
     """Every assignment that the stream has had so far."""
     file: str
     entries: list[_Entry]
-    messages: dict[Seq, _Message]
+    messages: dict[Seq, Content]
     unacked: dict[str, set[Seq]]
     last_seq: Seq
-    previous: _Moment | None
-    """The last moment before this one that has the same file."""
+    history: dict[Seq, Content]
+    """The messages of all moments up to this one."""
     oldest: int = 0
     """The index of the oldest assignment in the metadata. Compaction leaves only the latest one."""
 
@@ -94,6 +91,7 @@ class _RecordingBroker:
         self._broker = new_broker(disk=self._disk)
         self._next_indexes: dict[str, int] = {}
         self._assignments: dict[str, dict[int, AssignStream]] = {}
+        self._histories: dict[str, dict[Seq, Content]] = {}
         self.max_payload, self.next_deadline = self._broker.max_payload, self._broker.next_deadline
         self.moments: list[_Moment] = []
 
@@ -109,19 +107,10 @@ class _RecordingBroker:
         assignments[assignment.revision] = assignment
         if self._next_indexes.get(assignment.group) != segments.next_index:
             self._next_indexes[assignment.group], file = segments.next_index, segments.name(segments.number)
-            state = _read_entries(log), _read_messages(log), _read_unacked(log), log.replica.stream.store.last_seq
-            previous = next((each for each in reversed(self.moments) if each.file == file), None)
-            self.moments.append(_Moment(self._disk.fork(), [*assignments.values()], file, *state, previous))
-
-
-def _read_unacked(log: StreamLog) -> dict[str, set[Seq]]:
-    """Return the messages that each consumer has not acknowledged, whether or not it has delivered them."""
-    messages, consumers = list(log.replica.stream.store.messages()), log.replica.consumers
-    return {name: {each.seq for each in messages if consumers[name].needs_message(each)} for name in consumers}
-
-
-def _read_messages(log: StreamLog) -> dict[Seq, _Message]:
-    return {each.seq: _Message(each.subject, each.ts) for each in log.replica.stream.store.messages()}
+            messages = read_messages(log.replica)
+            history = self._histories[assignment.group] = self._histories.get(assignment.group, {}) | messages
+            state = _read_entries(log), messages, read_unacked(log.replica), log.replica.stream.store.last_seq
+            self.moments.append(_Moment(self._disk.fork(), [*assignments.values()], file, *state, history))
 
 
 def _read_entries(log: StreamLog) -> list[_Entry]:
@@ -138,132 +127,92 @@ def _read_entries(log: StreamLog) -> list[_Entry]:
     return entries
 
 
-def _restart_with_damage(moment: _Moment, damaged: list[_Entry]) -> StreamLog:
+def _restart_with_damage(moment: _Moment, damaged: list[_Entry]) -> tuple[StreamLog, set[Seq]]:
+    """Return the reopened log, and the messages that the stream held before its limits were applied again."""
     disk = moment.disk.fork()
     for at in [each.offset + FRAME_SIZE for each in damaged]:
         disk.overwrite(moment.file, at, bytes([disk.read_part(moment.file, at, 1)[0] ^ 1]))
     log, first = StreamLog(disk, moment.file.rpartition("/")[0], "", None), moment.assignments[moment.oldest]
-    log.open(decode_stream_config(first.config), first.timestamp, DEFAULT, moment.assignments[-1])
+    replayed, finish = set[Seq](), Replay.finish
+
+    def record_and_finish(replay: Replay, hidden: int) -> None:
+        replayed.update([each.seq for each in log.replica.stream.store.messages()])
+        finish(replay, hidden)
+
+    with patch.object(Replay, "finish", record_and_finish):
+        log.open(decode_stream_config(first.config), first.timestamp, DEFAULT, moment.assignments[-1])
     if log.replica.revision:  # A restored stream enforces its limits only after it has adopted its configuration.
         log.replica.check_invariants()
-    return log
+    return log, replayed
 
 
 def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[Seq]] | None:
-    """Return what is wrong with the stream after the restart, and the sequences that show it."""
-    log = _restart_with_damage(moment, damaged)
-    before, after, last_seq = moment.messages, _read_messages(log), log.replica.stream.store.last_seq
-    # The stream makes delete markers and scheduled messages from other messages, so the log has no copy of them.
-    made = [each for each in moment.entries if isinstance(each.entry, (Expire, Adopt, Fire))]
-    intact = [seq for seq in before if not any(seq in each.seqs for each in (*damaged, *made))]
-    configs = [decode_stream_config(each.config) for each in moment.assignments]
-    moves_consumer = any(_sets_consumer_position(each.entry) for each in damaged)
-    # The stream's own rules can remove intact messages in two cases (docs/run-the-server/durability.md).
-    may_remove = bool(set(intact) - after.keys()) and (
-        (_limits_its_size(configs, moment.entries) and _has_returned_message(moment, damaged))
-        or (moves_consumer and any(each.retention is not Retention.LIMITS for each in configs))
-    )
-    unacked = {name: seqs - _find_revived_acks(moment, damaged, name) for name, seqs in moment.unacked.items()}
-    skipped = {seq for name, seqs in _read_unacked(log).items() for seq in unacked.get(name, seqs) - seqs}
-    released = set[Seq]().union(*moment.unacked.values()).difference(*unacked.values())
-    retained = [seq for seq in intact if seq not in released or configs[-1].retention is Retention.LIMITS]
-    is_no_op = all(isinstance(each.entry, PassOver) and not each.entry.seq for each in damaged)
+    """Return the part of the promise that the restart has broken, and the sequences that show it."""
+    log, replayed = _restart_with_damage(moment, damaged)
+    stream, config = log.replica.stream, decode_stream_config(moment.assignments[-1].config)
+    before, after, last_seq = moment.messages, read_messages(log.replica), stream.store.last_seq
+    # A message that has returned can displace an older one: under a limit, or as the last message of its subject.
+    newest_returned = max(replayed - before.keys(), default=0)
+    displaced = {seq for seq in replayed if seq < newest_returned and seq not in stream.store}
+    lost = [seq for seq in before if seq not in after and seq not in displaced]
+    later = moment.entries[moment.entries.index(damaged[-1]) + 1 :]
+    at_risk = [each.seqs for each in damaged] + [each.seqs for each in later if _derives_messages(each.entry)]
+    changed, unacked = {_find_changed_consumer(each.entry) for each in damaged}, read_unacked(log.replica)
+    kept = {name: seqs for name, seqs in moment.unacked.items() if name not in changed and _ALL not in changed}
+    skipped = [
+        seq
+        for name, seqs in kept.items()
+        for seq in (seqs - unacked.get(name, seqs)) & after.keys()
+        if seq >= newest_returned or log.replica.consumers[name].config.deliver_policy not in _STARTS_AT_LAST
+    ]
     # The size of a damaged end bounds the number of its publishes, but not the sequences that other entries used.
-    may_reuse = damaged[-1] is moment.entries[-1] and any(
+    ends_with_jump = not later and any(
         each.seqs and not isinstance(each.entry, (Publish, PublishBatch)) for each in damaged[:-1]
     )
     is_created = any(isinstance(each.entry, Adopt) for each in moment.entries)
     violations = {
-        "sequences would be used again": [last_seq + 1] * (last_seq < moment.last_seq and not may_reuse),
-        "a mirror skips sequences": [last_seq] * (last_seq > moment.last_seq and configs[-1].mirror is not None),
+        "messages have changed": [seq for seq, each in after.items() if moment.history.get(seq, each) != each],
         "new messages have appeared": [seq for seq in after if seq > moment.last_seq],
-        "messages have changed": [seq for seq in intact if after.get(seq, before[seq]) != before[seq]],
-        "intact messages are lost": [seq for seq in retained if seq not in after and not may_remove],
-        "a consumer skips messages": [seq for seq in intact if seq in skipped and seq in after and not moves_consumer],
+        "intact messages are lost": [seq for seq in lost if not any(seq in seqs for seqs in at_risk)],
+        "a loss is not in state.lost": [seq for seq in lost if seq not in stream.lost and seq <= last_seq],
+        "a loss is not logged": lost * (not any("lost" in line.text for line in log.lines)),
+        "sequences would be used again": [last_seq + 1]
+        * (last_seq < moment.last_seq and config.mirror is None and not ends_with_jump),
+        "a mirror skips sequences": [last_seq] * (last_seq > moment.last_seq and config.mirror is not None),
+        "a consumer is lost": [last_seq] * bool(kept.keys() - unacked.keys()),
+        "a consumer skips messages": skipped,
         "a complete restore would be discarded": list(after) * (log.replica.restoring and is_created),
-        "the state has changed": [last_seq] * (is_no_op and (after, _read_unacked(log)) != (before, moment.unacked)),
     }
-    if violations["intact messages are lost"] and _has_longer_counter_total(moment, damaged, configs):
-        del violations["intact messages are lost"]
     return next(((what, seqs) for what, seqs in violations.items() if seqs), None)
+
+
+def _derives_messages(entry: GroupEntry) -> bool:
+    """Return whether the server makes or rewrites the messages of ``entry``, so that the log has no copy of them."""
+    if isinstance(entry, (Expire, Fire, Adopt)):
+        return True
+    message = entry.message if isinstance(entry, Copied) else entry
+    messages = entry.messages if isinstance(entry, PublishBatch) else [message]
+    return any(isinstance(each, Publish) and _REWRITING.search(each.body[: each.header_size]) for each in messages)
+
+
+def _find_changed_consumer(entry: GroupEntry) -> str | None:
+    """Return the consumer that ``entry`` creates, updates, resets or deletes."""
+    if isinstance(entry, RestorePart):
+        return _ALL
+    is_change = isinstance(entry, ForConsumer) and isinstance(entry.entry, (Reconfigure, Reset))
+    return entry.name if is_change or isinstance(entry, (CreateConsumer, DeleteConsumer)) else None
 
 
 def _find_violation_after_compaction(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[Seq]] | None:
     """Restart with only the latest assignment in the metadata, so that the replay starts from its configuration."""
-    configs = [decode_stream_config(each.config) for each in moment.assignments]
-    creation = next((each for each in moment.entries if isinstance(each.entry, Adopt)), None)
-    # No copy of the first configuration is left if its entry is damaged too (docs/run-the-server/durability.md).
-    rewrites = [(each.subject_transform, each.allow_msg_ttl, each.subject_delete_marker_ttl) for each in configs]
-    # A change to interest retention is a known bug, which ``test_lost_updates.py`` keeps as an expected failure.
-    gains_interest = configs[0].retention is Retention.LIMITS and configs[-1].retention is Retention.INTEREST
-    if len(configs) == 1 or (creation in damaged and (rewrites[0] != rewrites[-1] or gains_interest)):
-        return None
-    return _find_violation(moment._replace(oldest=len(configs) - 1), damaged)
-
-
-def _has_returned_message(moment: _Moment | None, damaged: list[_Entry]) -> bool:
-    """Return whether the damage brings back a removed message, even if a later entry removes it again."""
-    while moment is not None and moment.entries and moment.entries[-1].offset >= damaged[-1].offset:
-        if _read_messages(_restart_with_damage(moment, damaged)).keys() - moment.messages.keys():
-            return True
-        moment = moment.previous
-    return False
-
-
-def _has_longer_counter_total(moment: _Moment, damaged: list[_Entry], configs: list[StreamConfig]) -> bool:
-    """Return whether a recomputed total makes its message larger, so that ``max_bytes`` can remove intact messages."""
-    if not any(each.allow_msg_counter and each.max_bytes > 0 for each in configs):
-        return False
-    original = _measure_replayed_messages(moment, [])
-    return any(size > original.get(seq, size) for seq, size in _measure_replayed_messages(moment, damaged).items())
-
-
-def _measure_replayed_messages(moment: _Moment, damaged: list[_Entry]) -> dict[Seq, int]:
-    """Return the size of each message that a restart stores, even if a limit then removes the message."""
-    sizes, enforce_limits = dict[Seq, int](), Stream.enforce_limits
-
-    def record_size(stream: Stream, message: StoredMessage, rollup: bytes) -> None:
-        sizes[message.seq] = message.size
-        enforce_limits(stream, message, rollup)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Stream, "enforce_limits", record_size)
-        _restart_with_damage(moment, damaged)
-    return sizes
-
-
-def _find_revived_acks(moment: _Moment, damaged: list[_Entry], consumer: str) -> set[Seq]:
-    """Return the messages whose ``ExhaustDeliveries`` entry is damaged, and which the client later acknowledged.
-
-    With ack policy ``all``, the consumer ignored that ack only because of that entry (CON-ACK-016).
-    """
-    exhausted, acked = set[Seq](), set[Seq]()
-    for each in moment.entries:
-        entry = each.entry.entry if isinstance(each.entry, ForConsumer) and each.entry.name == consumer else None
-        if isinstance(entry, ExhaustDeliveries) and each in damaged:
-            exhausted.add(entry.seq)
-        elif isinstance(entry, (Acknowledge, Terminate)) and each not in damaged:
-            acked |= exhausted & {entry.seq}
-    return acked
-
-
-def _sets_consumer_position(entry: GroupEntry) -> bool:
-    """Return whether ``entry`` decides which messages a consumer receives."""
-    inner = entry.entry if isinstance(entry, ForConsumer) else entry
-    return isinstance(inner, (CreateConsumer, DeleteConsumer, Reconfigure, Reset, RestorePart))
-
-
-def _limits_its_size(configs: list[StreamConfig], entries: list[_Entry]) -> bool:
-    """Return whether a message that returns to the stream can displace another one."""
-    has_limit = any(max(each.max_msgs, each.max_bytes, each.max_msgs_per_subject) > 0 for each in configs)
-    return has_limit or any(isinstance(each.entry, Purge) and each.entry.keep for each in entries)
+    latest = len(moment.assignments) - 1
+    return _find_violation(moment._replace(oldest=latest), damaged) if latest else None
 
 
 def decide(trace: Trace, seed: int) -> Verdict:
     """Play ``trace``, and damage each range at each moment. If those are too many, ``seed`` chooses a sample."""
     broker = _RecordingBroker()
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(backup_content, "_PART", 1)  # The backup of a short trace would otherwise fit into one entry.
+    with patch.object(backup_content, "_PART", 1):  # The backup of a short trace would otherwise fit into one entry.
         play(BrokerLink(broker), [trace], [PREFIX])
     cases = [
         (moment, moment.entries[at : at + size])

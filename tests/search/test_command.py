@@ -26,7 +26,7 @@ from tests.search.pairs import Pairs
 # The workers are forked, so that they inherit the judges that a test has installed.
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork.*:DeprecationWarning")
 
-_DEFAULT: Final = ["reference", "simulator", "storage", "replay"]
+_DEFAULT: Final = ["reference", "simulator", "storage", "replay", "flips"]
 _SAVED: Final = str(Path(__file__).with_name("found") / "replay-delivery.json")
 
 

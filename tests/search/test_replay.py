@@ -1,4 +1,4 @@
-"""A damaged log entry of a standalone stream does not change the outcome of the other entries."""
+"""Damage after the last checkpoint of a standalone stream costs no more than the manual promises."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def test_lost_message_causes_no_extra_delete_marker() -> None:
 @pytest.mark.req("CON-ACK-016")
 @pytest.mark.parametrize("retention", ["limits", "interest"])
 @pytest.mark.parametrize("ack", ["+ACK", "+TERM"])
-def test_late_ack_may_count_if_the_exhaustion_of_its_message_is_lost(retention: str, ack: str) -> None:
-    """The client has acknowledged the message, so the consumer does not skip it."""
+def test_late_ack_does_not_count_if_the_exhaustion_of_its_message_is_lost(retention: str, ack: str) -> None:
+    """The consumer has ignored the ack, so the replay must not let it skip the message."""
     builder = TraceBuilder()
     builder.create(storage="file", retention=retention)
     config = {"durable_name": "C", "ack_policy": "all", "max_deliver": 1}
@@ -64,8 +64,8 @@ def test_late_ack_may_count_if_the_exhaustion_of_its_message_is_lost(retention: 
 
 @pytest.mark.req("STR-CTR-001")
 @pytest.mark.parametrize("max_bytes", [-1, 380])
-def test_longer_counter_total_removes_a_message_only_under_max_bytes(max_bytes: int) -> None:
-    """Without the second increment, each later total has 21 digits, and only three of them fit into 380 bytes."""
+def test_lost_increment_changes_no_later_total(max_bytes: int) -> None:
+    """Without the second increment, each later total would have 21 digits, and only three would fit into 380 bytes."""
     builder = TraceBuilder()
     builder.create(storage="file", allow_msg_counter=True, max_bytes=max_bytes)
     for increment in (10**20, -(10**20), 1, 1, 1, 1):
@@ -73,8 +73,8 @@ def test_longer_counter_total_removes_a_message_only_under_max_bytes(max_bytes: 
     _assert_passes(builder.trace())
 
 
-def test_returned_message_may_displace_another_and_then_be_removed() -> None:
-    """Without the deletion, the purge keeps the second message instead of the first. The third then replaces it."""
+def test_purge_that_keeps_a_returned_message_loses_no_other() -> None:
+    """Without the deletion, the purge would keep the second message instead of the first."""
     builder = TraceBuilder()
     builder.create(storage="file", max_msgs_per_subject=1)
     builder.publish("%.b")

@@ -40,6 +40,7 @@ from refjs.core.stream.entries import (
     TrimRange,
 )
 from refjs.core.stream.stream import Stream
+from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.types.config import Discard, Retention, StreamConfig
 from refjs.core.types.plain import decode_stream_config, encode_config
 from refjs.core.types.units import Seq
@@ -58,6 +59,8 @@ class Replay:
         self._revision = 0
         self._was_updated = False
         """Whether the configuration has changed since the damage, so that an entry's configuration is unknown."""
+        self._unwanted: list[Seq] = []
+        """The messages since the damage that had no consumer. They stay, because their consumer may have been lost."""
         self._is_adrift = False
         """Whether the sequence of the next message is unknown."""
         self._unplaced = 0
@@ -111,11 +114,19 @@ class Replay:
             # A change of the retention policy would remove the messages of a lost consumer.
             replica.stream.config = replace(replica.stream.config, retention=config.retention)
             # Replaced values must go first, or they would count towards the limits of the whole stream.
-            for each in (replace(config, max_msgs=-1, max_bytes=-1), config):
-                replica.apply(Configure(encode_config(each), 0))
+            replica.apply(Configure(encode_config(replace(config, max_msgs=-1, max_bytes=-1)), 0))
+            if config.retention is Retention.INTEREST:
+                self._remove_unwanted_above_limits()
+            replica.apply(Configure(encode_config(config), 0))
             replica.revision = replica.revision if replica.restoring else self._revision
             recount_consumer_pending(replica)
         replica.terminated.clear()
+
+    def _remove_unwanted_above_limits(self) -> None:
+        config, store = self._config, self._replica.stream.store
+        for seq in self._unwanted:
+            if 0 < config.max_msgs < len(store) or 0 < config.max_bytes < store.bytes:
+                self._replica.apply(TrimRange(seq, seq + 1, 0))
 
     def _apply_as_usual(self, entry: GroupEntry) -> None:
         """Apply an entry. If it needs a message that cannot be read, the messages that it stores are lost."""
@@ -142,8 +153,10 @@ class Replay:
         if _is_independent_of_state(entry):
             replica.apply(entry)
         elif messages and self._stored_all_unchanged(entry, messages, last_seq):
-            for each in [entry] if isinstance(entry, Copied) else messages:
-                replica.apply_unchecked(each)
+            for message in messages:
+                replica.apply_unchecked(entry if isinstance(entry, Copied) else message)
+                if not replica.consumers_for_subject(message.subject):
+                    self._unwanted.append(replica.stream.store.last_seq)
         else:
             for message in messages:
                 replica.stream.store.add_stray(message.location)
@@ -176,8 +189,8 @@ def _is_independent_of_state(entry: GroupEntry) -> bool:
     """Return whether an entry names all that it changes, so that it cannot remove a message by mistake."""
     if isinstance(entry, ForConsumer):
         return isinstance(entry.entry, (Reconfigure, Reset))
-    if isinstance(entry, Purge):
-        return not entry.keep
+    if isinstance(entry, Purge):  # An invalid pattern moves consumers past messages whose deliveries are undone.
+        return not entry.keep and is_valid_pattern(entry.subject or b">")
     return isinstance(
         entry,
         (CreateConsumer, DeleteConsumer, DeleteMessage, MessageLost, PassOver, PurgeRange, RestorePart, TrimRange),

@@ -18,7 +18,7 @@ from typing import Final, final
 
 from refjs.core.consumer.entries import Deliver
 from refjs.core.replica.damaged_state import drop_lost_references, recount_consumer_pending
-from refjs.core.replica.entries import ForConsumer, GroupCodec, GroupEntry, Publishes
+from refjs.core.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
 from refjs.core.replica.erasure import erase_stray_records, mark_for_erasure
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
@@ -33,8 +33,8 @@ from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
 from refjs.core.storage.records import Damage
 from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, paging
-from refjs.core.stream.copied import PassOver
-from refjs.core.stream.entries import MessageLost, Publish
+from refjs.core.stream.copied import Copied, PassOver
+from refjs.core.stream.entries import Expire, Fire, MessageLost, Publish, Purge
 from refjs.core.types.config import Compression, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
@@ -316,7 +316,7 @@ class StreamLog(Log[GroupEntry]):
             is_updated = self.replica.stream.config is not self._checkpoint_config and self.replica.revision > 1
             takes_all = self.replica.stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
             return is_updated or message.header_size > 0 or not takes_all
-        return not isinstance(entry, ForConsumer)
+        return isinstance(entry, (Adopt, Copied, Expire, Fire, PassOver, PublishBatch, Purge, RestorePart))
 
     def _flush_on_low_space(self) -> bool:
         """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
