@@ -302,8 +302,8 @@ def test_a_lost_schedule_can_be_cancelled() -> None:
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-001")
 @pytest.mark.parametrize("later", [0, 1], ids=["last entry", "earlier entry"])
-def test_replayed_increment_of_a_lost_total_is_added_to_the_previous_total(later: int) -> None:
-    """The increment keeps its sequence, and the loss is logged only once."""
+def test_replayed_increment_of_a_lost_total_is_lost_instead_of_changed(later: int) -> None:
+    """The loss is logged only once, and the counter continues from its newest intact total."""
     server, disk = _with_counter()
     _publish(server, b"s.a", b"", Incr="4")
     for _ in range(later):
@@ -312,15 +312,16 @@ def test_replayed_increment_of_a_lost_total_is_added_to_the_previous_total(later
     (line,) = _errors(server)
     server.restart()
 
-    assert "the counter totals in messages 2 are lost" in line
+    assert f"messages {'3 to 4' if later else '3'} are lost, because they depend on damaged data" in line
     assert _errors(server) == [line]
-    assert _publish(server, b"s.a", b"", Incr="8") == {"stream": "S", "seq": 4 + later, "val": "13"}
+    assert "error" in _publish(server, b"s.a", b"", Incr="8")
+    assert _publish(server, b"s.a", b"", Incr="8") == {"stream": "S", "seq": 4 + later, "val": "9"}
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-002")
 @pytest.mark.parametrize("is_last", [True, False], ids=["last entry", "earlier entry"])
 def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_last: bool) -> None:
-    """The entry after the increment shows that it stored no message."""
+    """The server removes the unreadable total, and the refused increment uses no sequence."""
     server, disk = _with_counter()
     _lose(server, disk, b"SECOND")
     assert "error" in _publish(server, b"s.a", b"", Incr="4")
@@ -329,8 +330,8 @@ def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_
     _publish(server, b"s.b", b"", Incr="1")
     server.restart()
 
-    assert _subjects(server) == {"s.a": 2, "s.b": 1}
-    assert _extent(server) == (3, 3)
+    assert _subjects(server) == {"s.a": 1, "s.b": 1}
+    assert _extent(server) == (2, 3)
 
 
 def _with_counter() -> tuple[VirtualServer, MemoryDisk]:

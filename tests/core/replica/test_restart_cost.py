@@ -1,13 +1,11 @@
-"""A restart does little work for each key, and replays few entries after a graceful shutdown."""
+"""A restart does little work for each key, and replays no entry after a graceful shutdown."""
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.core.engine.events import Stopping
-from refjs.core.replica import stream_log
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.segments import Segments
 from refjs.core.subject.index import SubjectTree
@@ -43,11 +41,10 @@ def _digest(server: VirtualServer) -> bytes:
     return server.broker.jetstream.streams["$G"].hosts["S"].replica.digest()
 
 
-@pytest.mark.long
-def test_a_shutdown_leaves_no_long_replay() -> None:
-    """A long log gets one checkpoint at shutdown, and the restarted stream has the same state."""
+def test_shutdown_leaves_nothing_to_replay() -> None:
+    """The restarted stream has the same state, and the next shutdown writes nothing for it."""
     disk = MemoryDisk()
-    server = _filled(disk, stream_log.REPLAYED_MAX + 1)
+    server = _filled(disk, 100)
     directory = disk.list("streams/")[0].rpartition("/")[0]
     before = _digest(server)
     server.broker.step(Stopping(), server.now)
@@ -59,20 +56,10 @@ def test_a_shutdown_leaves_no_long_replay() -> None:
     assert disk.list("") == files
 
 
-def test_shutdown_writes_no_checkpoint_for_a_short_log() -> None:
-    """A shutdown writes nothing for a stream that is quick to replay."""
-    disk = FailingDisk(MemoryDisk())
-    server = _filled(disk, 100)
-    disk.left = 1000
-    server.broker.step(Stopping(), server.now)
-    assert disk.left == 1000
-
-
-@pytest.mark.long
 def test_a_full_disk_at_shutdown_loses_nothing() -> None:
     """If the checkpoint cannot be written, the server logs the error and the next start replays the log."""
     disk = FailingDisk(MemoryDisk())
-    server = _filled(disk, stream_log.REPLAYED_MAX + 1)
+    server = _filled(disk, 100)
     before, disk.left = _digest(server), 1
     assert "JetStream cannot write" in str(server.broker.step(Stopping(), server.now))
     disk.left = -1

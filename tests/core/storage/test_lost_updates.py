@@ -20,6 +20,11 @@ _LIMITS: Final = {"max_msgs": 1, "max_msgs_per_subject": 1, "max_bytes": 34}
 def _create_stream(servers: int, replicas: int, config: dict[str, Any]) -> Session:
     options = {"compact_entries": 10_000, "retain_entries": 0, "sync_always": True, "in_parts": False}
     run = Session(Deployment(seed=1, servers=servers, replicas=replicas, features=["any_settings"], **options))
+    if run.servers.is_cluster:
+        run.servers.elect()
+        run.servers.run(2 * SECOND)
+    for node in run.servers.nodes.values():  # The damage must follow the last checkpoint, so none may get its turn.
+        node.broker.engine.logs.last_checkpoint_turn = run.servers.now + 3600 * SECOND
     assert run.create(config)
     return run
 
@@ -125,22 +130,20 @@ def test_damaged_start_of_a_clustered_restore_keeps_the_later_messages_below_fir
     assert _stored_sequences(run) == {(3, 4, 5, 6)}
 
 
-@pytest.mark.xfail(reason="The replay starts with the retention of the latest update.", raises=AssertionError)
 def test_damaged_creation_keeps_the_messages_from_before_an_update_to_interest_retention() -> None:
     """The stream had limits retention when it stored the messages, and their consumer was created later."""
     run = _create_stream(3, 1, {"description": _MARKER})
     _publish(run, 3)
     run.client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "all"}})
     run.client.api("STREAM.UPDATE.S", {**run.model.config, "description": "", "retention": "interest"})
-    if _stored_sequences(run) != {(1, 2, 3)}:
-        pytest.fail("the messages must survive the update")
+    assert _stored_sequences(run) == {(1, 2, 3)}
     _damage_update_and_restart(run)
     assert _stored_sequences(run) == {(1, 2, 3)}
 
 
 @pytest.mark.parametrize(("servers", "replicas"), [(1, 1), (3, 1), (3, 3)])
 def test_damaged_creation_of_an_interest_stream_keeps_its_unacknowledged_message(servers: int, replicas: int) -> None:
-    """A replay with limits retention would keep the unwanted messages, and ``max_msgs`` would remove the first."""
+    """The replay keeps unwanted messages, because their consumer may be lost, but only as far as there is room."""
     run = _create_stream(servers, replicas, {})
     client, config = run.servers.connect("n1"), {**run.model.config, "retention": "interest", "max_msgs": 2}
     consumer = {"durable_name": "C", "ack_policy": "explicit", "filter_subject": "s.a"}
@@ -151,4 +154,4 @@ def test_damaged_creation_of_an_interest_stream_keeps_its_unacknowledged_message
         assert "error" not in client.store(subject, b"x")
     assert "error" not in client.api("STREAM.UPDATE.S", config)
     _damage_update_and_restart(run)
-    assert _stored_sequences(run) == {(1,)}
+    assert _stored_sequences(run) == {(1, 3)}
