@@ -15,6 +15,7 @@ from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.types.capability import Capability
 from refjs.core.types.config import Placement, StreamConfig
+from refjs.core.types.rules_level import LEVEL_CAPABILITIES, ORIGINAL_RULES, RulesLevel
 
 if TYPE_CHECKING:
     from refjs.core.engine.cluster_state import ConsumerList, GroupView
@@ -59,6 +60,13 @@ class ClusterView(ABC):
 
         Without ``group``, the question covers every known server, with or without JetStream.
         """
+
+    def choose_rules(self, wanted: RulesLevel, group: str = "") -> RulesLevel:
+        """Return the highest rules level up to ``wanted`` that the servers of ``all_understand`` can apply."""
+        level = wanted
+        while level > ORIGINAL_RULES and not self.all_understand(LEVEL_CAPABILITIES[level], group):
+            level -= 1
+        return level
 
     @abstractmethod
     def leader_of(self, assignment: AssignStream) -> str:

@@ -16,7 +16,6 @@ from refjs.core.stream.entries import (
     DeleteMessage,
     Expire,
     Fire,
-    MarkerRules,
     MessageLost,
     Publish,
     PublishEncoder,
@@ -31,6 +30,7 @@ from refjs.core.stream.entries import (
 )
 from refjs.core.stream.snapshot import read_message, write_message
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_7, RULES_8, RULES_9, RULES_10, RulesLevel, kind_for_rules
 from refjs.core.types.units import Nanos, Seq
 
 
@@ -40,33 +40,29 @@ class Adopt:
 
     The first ``Adopt`` entry in a log creates the stream. ``config`` is in the canonical encoding of ``types.plain``.
     An ``Adopt`` entry has no effect unless its revision is newer than the stream's current revision.
-    ``Expire`` explains ``marker_rules``.
     """
 
-    __slots__ = ("config", "marker_rules", "revision", "timestamp")
+    __slots__ = ("config", "revision", "rules", "timestamp")
 
-    def __init__(
-        self, config: bytes, revision: int, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL
-    ) -> None:
+    def __init__(self, config: bytes, revision: int, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.config = config
         self.revision = revision
         self.timestamp = timestamp
-        self.marker_rules = marker_rules
+        self.rules = rules
 
 
 @final
 class PublishBatch:
     """An atomic batch of messages, which are stored together or not at all (STR-BAT-006).
 
-    With ``admits_rollups``, a rollup is accepted on a full subject (STR-LIM-007). It needs
-    ``Capability.STORE_FORMAT_7``.
+    From ``RULES_7``, a rollup is accepted on a full subject.
     """
 
-    __slots__ = ("admits_rollups", "messages")
+    __slots__ = ("messages", "rules")
 
-    def __init__(self, messages: list[Publish], *, admits_rollups: bool = False) -> None:
+    def __init__(self, messages: list[Publish], *, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.messages = messages
-        self.admits_rollups = admits_rollups
+        self.rules = rules
 
 
 @final
@@ -189,7 +185,6 @@ _CREATE_CONSUMER: Final = 2
 _DELETE_CONSUMER: Final = 3
 _FOR_CONSUMER: Final = 4
 _ADOPT: Final = 5
-_PUBLISH_BATCH: Final = 6
 _RESTORE_PART: Final = 7
 _COPIED: Final = 8
 _PASS_OVER: Final = 9
@@ -197,12 +192,11 @@ _PUBLISHES: Final = 10
 _RELEASE_FOR_CONSUMER: Final = 11
 _REMOVE_UNNEEDED: Final = 12
 _FORGET_CONSUMER: Final = 13
-_BATCH_WITH_ROLLUPS: Final = 14
 _MIRRORED_WITH_ID: Final = 15
 _COPIED_ENDING: Final = 17
 _MIRRORED_ENDING_WITH_ID: Final = 18
-_ADOPT_KINDS: Final = [_ADOPT, 16, 19]
-"""One kind for each value of ``MarkerRules``."""
+_ADOPT_KINDS: Final = {_ADOPT: ORIGINAL_RULES, 16: RULES_9, 19: RULES_10}
+_BATCH_KINDS: Final = {6: ORIGINAL_RULES, 14: RULES_7}
 
 
 @final
@@ -257,12 +251,12 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             writer.u64(_STREAM)
             write_stream_entry(writer, entry)
         case PublishBatch():
-            writer.u64(_BATCH_WITH_ROLLUPS if entry.admits_rollups else _PUBLISH_BATCH)
+            writer.u64(kind_for_rules(_BATCH_KINDS, entry.rules))
             writer.u64(len(entry.messages))
             for message in entry.messages:
                 write_stream_entry(writer, message)
         case Adopt():
-            writer.u64(_ADOPT_KINDS[entry.marker_rules.value])
+            writer.u64(kind_for_rules(_ADOPT_KINDS, entry.rules))
             writer.blob(entry.config)
             writer.u64(entry.revision)
             writer.i64(entry.timestamp)
@@ -290,9 +284,9 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
 
 
 def _choose_copied_entry_type_tag(entry: Copied) -> int:
-    if entry.message.ends_schedule:
-        return _MIRRORED_ENDING_WITH_ID if entry.remembers_id else _COPIED_ENDING
-    return _MIRRORED_WITH_ID if entry.remembers_id else _COPIED
+    if entry.message.rules >= RULES_10:
+        return _MIRRORED_ENDING_WITH_ID if entry.rules >= RULES_8 else _COPIED_ENDING
+    return _MIRRORED_WITH_ID if entry.rules >= RULES_8 else _COPIED
 
 
 def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | RemoveUnneeded) -> None:
@@ -335,10 +329,10 @@ def _read_entry(reader: Reader) -> GroupEntry:
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
     if kind in _ADOPT_KINDS:
-        return Adopt(reader.blob(), reader.u64(), reader.i64(), marker_rules=MarkerRules(_ADOPT_KINDS.index(kind)))
-    if kind in {_PUBLISH_BATCH, _BATCH_WITH_ROLLUPS}:
+        return Adopt(reader.blob(), reader.u64(), reader.i64(), rules=_ADOPT_KINDS[kind])
+    if kind in _BATCH_KINDS:
         batch = [_read_publish(reader) for _ in range(reader.count())]
-        return PublishBatch(batch, admits_rollups=kind == _BATCH_WITH_ROLLUPS)
+        return PublishBatch(batch, rules=_BATCH_KINDS[kind])
     if kind == _PUBLISHES:
         return Publishes([_read_publish(reader) for _ in range(reader.count())])
     if kind == _RESTORE_PART:
@@ -346,8 +340,8 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return RestorePart(messages, reader.u64(), reader.read_blob_list(), reader.i64(), more=reader.read_bool())
     if kind in {_COPIED, _MIRRORED_WITH_ID, _COPIED_ENDING, _MIRRORED_ENDING_WITH_ID}:
         copied = read_copied_entry(reader)
-        copied.remembers_id = kind in (_MIRRORED_WITH_ID, _MIRRORED_ENDING_WITH_ID)
-        copied.message.ends_schedule = kind in (_COPIED_ENDING, _MIRRORED_ENDING_WITH_ID)
+        copied.rules = RULES_8 if kind in (_MIRRORED_WITH_ID, _MIRRORED_ENDING_WITH_ID) else ORIGINAL_RULES
+        copied.message.rules = RULES_10 if kind in (_COPIED_ENDING, _MIRRORED_ENDING_WITH_ID) else ORIGINAL_RULES
         return copied
     if kind == _PASS_OVER:
         return PassOver(reader.u64())

@@ -76,6 +76,7 @@ from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config, decode_stream_config
 from refjs.core.types.profile import Profile
+from refjs.core.types.rules_level import RULES_7, RULES_8
 from refjs.core.types.units import Nanos, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
@@ -235,7 +236,7 @@ class Replica:
             return Removed(0)
         consumers = self.consumers_for_subject(message.subject)
         wanted = self.would_retain_subject(message.subject)
-        outcome = copy(stream, message, seq, wanted=wanted, remembers_id=entry.remembers_id, checked=checked)
+        outcome = copy(stream, message, seq, wanted=wanted, remembers_id=entry.rules >= RULES_8, checked=checked)
         if not isinstance(outcome, Refused):
             self.positions.record_last_copied(entry)
         self._notify_consumers_of_publish(outcome, consumers)
@@ -246,7 +247,7 @@ class Replica:
         return self.stream.config.retention is not Retention.INTEREST or bool(self.consumers_for_subject(subject))
 
     def _publish_batch(self, entry: PublishBatch) -> BatchStored | Refused:
-        error = check_batch(self.stream, entry.messages, admits_rollups=entry.admits_rollups)
+        error = check_batch(self.stream, entry.messages, admits_rollups=entry.rules >= RULES_7)
         if error is not None:
             for message in entry.messages:
                 self.stream.store.add_stray(message.location)
@@ -382,7 +383,7 @@ class Replica:
             self.stream.store.clear()
             self.positions = Positions()
         self.revision = entry.revision
-        return self._apply_stream_config(Configure(entry.config, entry.timestamp, marker_rules=entry.marker_rules))
+        return self._apply_stream_config(Configure(entry.config, entry.timestamp, rules=entry.rules))
 
     def _find_removal_affected_consumers(self, subject: Subject) -> list[Consumer]:
         """Return the consumers that can be affected by the removal of a message on ``subject``."""

@@ -14,6 +14,7 @@ from refjs.core.storage.codec import Reader, Writer
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.origins import parse_source_header
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.rules_level import ORIGINAL_RULES, RulesLevel
 from refjs.core.types.units import Nanos, Seq, Subject
 
 MIRROR: Final = ""
@@ -31,11 +32,10 @@ class Copied:
     ``identity`` identifies the origin stream, and changes if that stream is deleted and created again. ``identity`` is
     empty if the origin stream's server does not report stream identities.
 
-    With ``remembers_id``, a mirror adds the message's ID to its duplicate window (STR-MIR-007). It needs
-    ``Capability.STORE_FORMAT_8``.
+    From ``RULES_8``, a mirror adds the message's ID to its duplicate window. The message has a level of its own.
     """
 
-    __slots__ = ("identity", "key", "message", "previous", "remembers_id", "seq")
+    __slots__ = ("identity", "key", "message", "previous", "rules", "seq")
 
     def __init__(self, key: str, previous: Seq, seq: Seq, identity: bytes, message: Publish) -> None:
         self.key = key
@@ -43,7 +43,7 @@ class Copied:
         self.seq = seq
         self.identity = identity
         self.message = message
-        self.remembers_id = False
+        self.rules: RulesLevel = ORIGINAL_RULES
 
 
 @final

@@ -2,17 +2,17 @@
 
 Each log entry carries a timestamp chosen by the server that proposed it. Applying a log entry gives the same result on
 every replica and at any time, because the result depends only on the stream's state and the entry
-(docs/decisions/0002).
+(docs/decisions/0002). ``types.rules_level`` explains the attribute ``rules``.
 """
 
 from __future__ import annotations
 
-from enum import Enum
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, zigzag_encode
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_6, RULES_9, RULES_10, RulesLevel, kind_for_rules
 from refjs.core.types.units import Nanos, Seq, Subject
 
 
@@ -23,12 +23,10 @@ class Publish:
     ``location`` is the position of the entry in its log, in the same form as ``StoredMessage.location``. The
     ``location`` attribute is not serialized with the log entry.
 
-    With ``ends_schedule``, the message removes the schedule that its headers name even if it is a copy or has no
-    interest (STR-SCH-010). It needs ``Capability.STORE_FORMAT_10``. Older logs must replay without that rule, because
-    they can contain later firings of the schedule.
+    From ``RULES_10``, the message removes the schedule that its headers name even if it is a copy or has no interest.
     """
 
-    __slots__ = ("body", "ends_schedule", "header_size", "location", "subject", "timestamp")
+    __slots__ = ("body", "header_size", "location", "rules", "subject", "timestamp")
 
     def __init__(self, subject: Subject, header_size: int, body: bytes, timestamp: Nanos) -> None:
         self.subject = subject
@@ -36,14 +34,14 @@ class Publish:
         self.body = body
         self.timestamp = timestamp
         self.location = 0
-        self.ends_schedule = False
+        self.rules: RulesLevel = ORIGINAL_RULES
 
 
 def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
     """Return a copy of ``entry`` with a different body."""
     made = Publish(entry.subject, header_size, body, entry.timestamp)
     made.location = -abs(entry.location)
-    made.ends_schedule = entry.ends_schedule
+    made.rules = entry.rules
     return made
 
 
@@ -54,29 +52,15 @@ def with_timestamp(entry: Publish, timestamp: Nanos) -> Publish:
     return made
 
 
-class MarkerRules(Enum):
-    """The rules for delete markers. Each value needs the ``Capability`` of its store format."""
-
-    ORIGINAL = 0
-    """TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reason`` identifies a marker."""
-    FORMAT_9 = 1
-    """Markers follow STR-SDM-003 and STR-SDM-006."""
-    FORMAT_10 = 2
-    """A marker also clears the stream's last message ID (STR-EXP-006)."""
-
-
 @final
 class Expire:
-    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010).
+    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010)."""
 
-    ``marker_rules`` lets older logs replay as before, because other rules could change all later sequences.
-    """
+    __slots__ = ("rules", "timestamp")
 
-    __slots__ = ("marker_rules", "timestamp")
-
-    def __init__(self, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL) -> None:
+    def __init__(self, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.timestamp = timestamp
-        self.marker_rules = marker_rules
+        self.rules = rules
 
 
 @final
@@ -116,17 +100,18 @@ class PurgeRange:
 class DeleteMessage:
     """Remove the message at ``seq``. If ``erases`` is true, also overwrite the message on every disk (STR-MDEL-001).
 
-    With ``conceals_id``, the stream keeps only a hash of the message's ID. A leader may set that flag only together
-    with ``erases``, and only if every replica has ``Capability.CONCEALED_IDS``.
+    From ``RULES_6``, the stream keeps only a hash of an erased message's ID.
     """
 
-    __slots__ = ("conceals_id", "erases", "seq", "timestamp")
+    __slots__ = ("erases", "rules", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False, conceals_id: bool = False) -> None:
+    def __init__(
+        self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False, rules: RulesLevel = ORIGINAL_RULES
+    ) -> None:
         self.seq = seq
         self.timestamp = timestamp
         self.erases = erases
-        self.conceals_id = conceals_id
+        self.rules = rules
 
 
 @final
@@ -135,20 +120,20 @@ class Fire:
 
     ``following`` is the time at which the schedule fires next. ``target`` is the subject of the new message. If
     ``target`` is empty, no subject transform applies and the message is stored on the subject in the schedule's
-    ``Nats-Schedule-Target`` header. With ``ends_schedule``, the firing empties the schedule's subject even if the new
-    message has no interest (STR-SCH-010). It needs ``Capability.STORE_FORMAT_10``.
+    ``Nats-Schedule-Target`` header. From ``RULES_10``, the firing empties the schedule's subject even if the new
+    message has no interest. Only a schedule's last firing may have that level.
     """
 
-    __slots__ = ("ends_schedule", "following", "seq", "target", "timestamp")
+    __slots__ = ("following", "rules", "seq", "target", "timestamp")
 
     def __init__(
-        self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"", *, ends_schedule: bool = False
+        self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"", *, rules: RulesLevel = ORIGINAL_RULES
     ) -> None:
         self.seq = seq
         self.following = following
         self.timestamp = timestamp
         self.target = target
-        self.ends_schedule = ends_schedule
+        self.rules = rules
 
 
 @final
@@ -200,15 +185,15 @@ class TrimPerSubject:
 class Configure:
     """Apply a new stream configuration, and remove the messages that exceed its limits (STR-UPD-007).
 
-    ``config`` is in the canonical encoding of ``types.plain``. ``Expire`` explains ``marker_rules``.
+    ``config`` is in the canonical encoding of ``types.plain``.
     """
 
-    __slots__ = ("config", "marker_rules", "timestamp")
+    __slots__ = ("config", "rules", "timestamp")
 
-    def __init__(self, config: bytes, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL) -> None:
+    def __init__(self, config: bytes, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.config = config
         self.timestamp = timestamp
-        self.marker_rules = marker_rules
+        self.rules = rules
 
 
 Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
@@ -222,42 +207,40 @@ _CONFIGURE: Final = 5
 _FIRE: Final = 6
 _MESSAGE_LOST: Final = 7
 _FIRE_AT: Final = 8
-_ERASE: Final = 9
 _PURGE_RANGE: Final = 10
 _TRIM_RANGE: Final = 11
 _TRIM_PER_SUBJECT: Final = 12
-_ERASE_WITH_ID: Final = 13
 _PUBLISH_ENDING: Final = 16
 _FIRE_ENDING: Final = 17
-_EXPIRE_KINDS: Final = [_EXPIRE, 14, 18]
-_CONFIGURE_KINDS: Final = [_CONFIGURE, 15, 19]
-"""These two lists have one kind for each value of ``MarkerRules``."""
+_EXPIRE_KINDS: Final = {_EXPIRE: ORIGINAL_RULES, 14: RULES_9, 18: RULES_10}
+_CONFIGURE_KINDS: Final = {_CONFIGURE: ORIGINAL_RULES, 15: RULES_9, 19: RULES_10}
+_ERASE_KINDS: Final = {9: ORIGINAL_RULES, 13: RULES_6}
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
     """Append the canonical encoding of ``entry``."""
     match entry:
         case Publish():
-            writer.u64(_PUBLISH_ENDING if entry.ends_schedule else _PUBLISH)
+            writer.u64(_PUBLISH_ENDING if entry.rules >= RULES_10 else _PUBLISH)
             writer.blob(entry.subject)
             writer.u64(entry.header_size)
             writer.blob(entry.body)
             writer.i64(entry.timestamp)
         case Expire():
-            writer.u64(_EXPIRE_KINDS[entry.marker_rules.value])
+            writer.u64(kind_for_rules(_EXPIRE_KINDS, entry.rules))
             writer.i64(entry.timestamp)
         case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
             _write_removal(writer, entry)
         case Configure():
-            writer.u64(_CONFIGURE_KINDS[entry.marker_rules.value])
+            writer.u64(kind_for_rules(_CONFIGURE_KINDS, entry.rules))
             writer.blob(entry.config)
             writer.i64(entry.timestamp)
         case Fire():
-            writer.u64(_FIRE_ENDING if entry.ends_schedule else _FIRE_AT if entry.target else _FIRE)
+            writer.u64(_FIRE_ENDING if entry.rules >= RULES_10 else _FIRE_AT if entry.target else _FIRE)
             writer.u64(entry.seq)
             writer.blob(entry.following)
             writer.i64(entry.timestamp)
-            if entry.target or entry.ends_schedule:
+            if entry.target or entry.rules >= RULES_10:
                 writer.blob(entry.target)
         case _:
             assert_never(entry)
@@ -279,7 +262,7 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case DeleteMessage():
-            writer.u64(_ERASE_WITH_ID if entry.conceals_id else _ERASE if entry.erases else _DELETE)
+            writer.u64(kind_for_rules(_ERASE_KINDS, entry.rules) if entry.erases else _DELETE)
             writer.u64(entry.seq)
             writer.i64(entry.timestamp)
         case MessageLost():
@@ -320,7 +303,7 @@ class PublishEncoder:
 
     def encode(self, entry: Publish) -> bytes:
         """Return the canonical encoding of ``entry``."""
-        if entry.ends_schedule:
+        if entry.rules >= RULES_10:
             writer = Writer()
             write_stream_entry(writer, entry)
             return self._prefix + writer.to_bytes()
@@ -344,16 +327,18 @@ def read_stream_entry(reader: Reader) -> StreamEntry:
     kind = reader.u64()
     if kind in (_PUBLISH, _PUBLISH_ENDING):
         publish = Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
-        publish.ends_schedule = kind == _PUBLISH_ENDING
+        if kind == _PUBLISH_ENDING:
+            publish.rules = RULES_10
         return publish
     if kind in _EXPIRE_KINDS:
-        return Expire(reader.i64(), marker_rules=MarkerRules(_EXPIRE_KINDS.index(kind)))
+        return Expire(reader.i64(), rules=_EXPIRE_KINDS[kind])
     if kind in _CONFIGURE_KINDS:
-        return Configure(reader.blob(), reader.i64(), marker_rules=MarkerRules(_CONFIGURE_KINDS.index(kind)))
+        return Configure(reader.blob(), reader.i64(), rules=_CONFIGURE_KINDS[kind])
     if kind == _FIRE:
         return Fire(reader.u64(), reader.blob(), reader.i64())
     if kind in {_FIRE_AT, _FIRE_ENDING}:
-        return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob(), ends_schedule=kind == _FIRE_ENDING)
+        rules = RULES_10 if kind == _FIRE_ENDING else ORIGINAL_RULES
+        return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob(), rules=rules)
     return _read_removal_entry(reader, kind)
 
 
@@ -373,8 +358,10 @@ def _read_removal_entry(reader: Reader, kind: int) -> Removal:
     if kind == _PURGE_RANGE:
         subject, end, _unused, timestamp = reader.blob(), reader.u64(), reader.u64(), reader.i64()
         return PurgeRange(subject, reader.u64(), end, timestamp)
-    if kind in {_DELETE, _ERASE, _ERASE_WITH_ID}:
-        return DeleteMessage(reader.u64(), reader.i64(), erases=kind != _DELETE, conceals_id=kind == _ERASE_WITH_ID)
+    if kind == _DELETE:
+        return DeleteMessage(reader.u64(), reader.i64())
+    if kind in _ERASE_KINDS:
+        return DeleteMessage(reader.u64(), reader.i64(), erases=True, rules=_ERASE_KINDS[kind])
     if kind == _MESSAGE_LOST:
         return MessageLost(reader.u64(), reader.i64())
     if kind == _TRIM_RANGE:

@@ -24,7 +24,6 @@ from refjs.core.stream.entries import (
     Duplicate,
     Expire,
     Fire,
-    MarkerRules,
     MessageLost,
     Outcome,
     Publish,
@@ -53,6 +52,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER, StreamState
+from refjs.core.types.rules_level import RULES_6, RULES_9, RULES_10, RulesLevel
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire.headers import build, get, has_header, with_headers, without_headers
@@ -338,7 +338,7 @@ class Stream:
 
     def remove_ended_schedule(self, entry: Publish) -> None:
         """Remove the schedule that a copied or skipped message ends, if the stream allows rollups (STR-SCH-010)."""
-        if entry.ends_schedule and self.config.allow_rollup_hdrs and not self.config.deny_purge:
+        if entry.rules >= RULES_10 and self.config.allow_rollup_hdrs and not self.config.deny_purge:
             self._remove_schedule(schedules.cancelled_schedule_subject(entry.body[: entry.header_size]))
 
     def _remove_schedule(self, subject: Subject) -> None:
@@ -361,7 +361,7 @@ class Stream:
             return self._keep(made, _parse_publish_headers(made))
         # A message that cannot be built, because its content is unreadable, must not replace anything.
         replaced = b"" if wanted else schedules.find_rollup_subject(schedule, entry)
-        if entry.ends_schedule:
+        if entry.rules >= RULES_10:
             self._remove_schedule(schedule.subject)
         elif entry.following == schedules.ONCE:
             self._remove_message(schedule)
@@ -466,8 +466,7 @@ class Stream:
         timestamp, expiry, count = entry.timestamp, self.expiry, 0
         self.timestamp = max(self.timestamp, timestamp)
         self.window.forget(timestamp)
-        is_original = entry.marker_rules is MarkerRules.ORIGINAL
-        iterate = expiry.iterate_by_ttl_then_age if is_original else expiry.iterate_by_age_then_ttl
+        iterate = expiry.iterate_by_age_then_ttl if entry.rules >= RULES_9 else expiry.iterate_by_ttl_then_age
         markers: list[Stored] = []
         for message in iterate(timestamp, self.config.max_age):
             self._remove_message(message)
@@ -480,12 +479,12 @@ class Stream:
         """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
         if gone.subject in self.store.subjects or gone.find_loss() is not None:
             return
-        if _is_delete_marker(gone.headers(), entry.marker_rules):
+        if _is_delete_marker(gone.headers(), entry.rules):
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
         block = build(b"", [(_REASON, b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
         marker = self.store.append(gone.subject, len(block), block, entry.timestamp)
-        if entry.marker_rules is MarkerRules.FORMAT_10:
+        if entry.rules >= RULES_10:
             self.last_msg_id = b""
         self.expiry.add(marker)
         self._enforce_stream_limits()
@@ -599,7 +598,7 @@ class Stream:
         if message is None:
             return Refused(self._missing_message_error(seq))
         self._remove_message(message)
-        if entry.conceals_id and message.header_size:
+        if entry.erases and entry.rules >= RULES_6 and message.header_size:
             self._hash_erased_msg_id(seq)
         return Removed(1)
 
@@ -746,9 +745,9 @@ def _parse_publish_headers(entry: Publish) -> Conditions | None:
     return parse_publish_conditions(entry.body[: entry.header_size]) if entry.header_size else None
 
 
-def _is_delete_marker(block: bytes, rules: MarkerRules) -> bool:
+def _is_delete_marker(block: bytes, rules: RulesLevel) -> bool:
     """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
-    has_reason = has_header(block, _REASON) if rules is MarkerRules.ORIGINAL else bool(get(block, _REASON))
+    has_reason = bool(get(block, _REASON)) if rules >= RULES_9 else has_header(block, _REASON)
     return has_reason or get(block, b"KV-Operation") == b"PURGE"
 
 

@@ -131,7 +131,9 @@ def test_a_mirror_remembers_message_ids_only_if_all_replicas_read_format_8(lacki
 
 @pytest.mark.req("STR-SDM-003")
 @pytest.mark.parametrize("max_age", [0, 10**9], ids=["update", "timer"])
-@pytest.mark.parametrize(("lacking", "last_seq"), [(set(), 2), ({Capability.STORE_FORMAT_9}, 1)])
+@pytest.mark.parametrize(
+    ("lacking", "last_seq"), [(set(), 2), ({Capability.STORE_FORMAT_9, Capability.STORE_FORMAT_10}, 1)]
+)
 def test_empty_marker_reason_leaves_a_marker_only_if_all_servers_read_format_9(
     lacking: set[Capability], last_seq: int, max_age: int
 ) -> None:

@@ -53,7 +53,7 @@ from refjs.replica.replica import Replica
 from refjs.stream.entries import Expire
 from refjs.types.profile import DEFAULT
 
-assert not hasattr(Expire(0), "marker_rules"), "this must be the older version"
+assert not hasattr(Expire(0), "rules"), "this must be the older version"
 for line in sys.stdin:
     snapshot, entry = map(bytes.fromhex, line.split())
     replica = Replica.restore(snapshot, DEFAULT)

@@ -38,10 +38,10 @@ from refjs.core.stream.entries import DeleteMessage, Purge, Refused, Removed
 from refjs.core.stream.incremental import MissingSeqs
 from refjs.core.stream.origin_rules import check_filters
 from refjs.core.stream.search import select
-from refjs.core.types.capability import Capability
 from refjs.core.types.config import ConsumerLimits, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.records import StreamInfo, StreamState
+from refjs.core.types.rules_level import RULES_6
 
 SUBJECTS_PAGE: Final = 100_000
 
@@ -386,8 +386,8 @@ class StreamApi:
                 request.answer(answers.encode_error_response(request.kind, outcome.error))
 
         erases, view = not asked.no_erase, self._engine.cluster_view
-        conceals_id = erases and view.all_understand(Capability.CONCEALED_IDS, host.assignment.group)
-        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=erases, conceals_id=conceals_id), answer)
+        rules = view.choose_rules(RULES_6, host.assignment.group)
+        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=erases, rules=rules), answer)
 
 
 def _select_subject_page(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:

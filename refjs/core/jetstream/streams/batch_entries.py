@@ -17,15 +17,16 @@ from refjs.core.stream.batch_validation import (
 )
 from refjs.core.stream.entries import Duplicate, Publish, Refused, with_timestamp
 from refjs.core.stream.stream import Stream
+from refjs.core.types.rules_level import ORIGINAL_RULES, RulesLevel
 from refjs.core.types.units import Nanos
 
 
 def make_batch_entry(
-    stream: Stream, messages: list[Publish], timestamp: Nanos, *, has_format_7: bool
+    stream: Stream, messages: list[Publish], timestamp: Nanos, rules: RulesLevel
 ) -> PublishBatch | ApiError:
     """Return the log entry for an atomic batch that is committed at ``timestamp``, or an error that refuses it."""
     stamped = [with_timestamp(each, timestamp) for each in messages]
-    entry = PublishBatch(stamped, admits_rollups=has_format_7 and stream.config.discard_new_per_subject)
+    entry = PublishBatch(stamped, rules=rules if stream.config.discard_new_per_subject else ORIGINAL_RULES)
     return check_schedule_conflicts(stream, stamped) or check_counters(stream, stamped) or entry
 
 

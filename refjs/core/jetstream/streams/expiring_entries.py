@@ -5,27 +5,24 @@ from __future__ import annotations
 from refjs.core.engine.engine import Engine
 from refjs.core.replica.entries import Adopt
 from refjs.core.replica.metadata_entries import AssignStream
-from refjs.core.stream.entries import Expire, MarkerRules
-from refjs.core.types.capability import Capability
+from refjs.core.stream.entries import Expire
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_10, RulesLevel
 from refjs.core.types.units import Nanos
 
 
 def make_expire_entry(engine: Engine, config: StreamConfig, timestamp: Nanos) -> Expire:
     """Return the entry that removes the messages that have expired at ``timestamp``."""
-    return Expire(timestamp, marker_rules=_choose_delete_marker_rules(engine, config))
+    return Expire(timestamp, rules=_choose_delete_marker_rules(engine, config))
 
 
 def make_adopt_entry(engine: Engine, assignment: AssignStream, timestamp: Nanos) -> Adopt:
     """Return the entry that applies the configuration in ``assignment``, which also removes expired messages."""
-    marker_rules = _choose_delete_marker_rules(engine, decode_stream_config(assignment.config))
-    return Adopt(assignment.config, assignment.revision, timestamp, marker_rules=marker_rules)
+    rules = _choose_delete_marker_rules(engine, decode_stream_config(assignment.config))
+    return Adopt(assignment.config, assignment.revision, timestamp, rules=rules)
 
 
-def _choose_delete_marker_rules(engine: Engine, config: StreamConfig) -> MarkerRules:
+def _choose_delete_marker_rules(engine: Engine, config: StreamConfig) -> RulesLevel:
     # Check every server, because an older server may receive a replica of this stream during an upgrade.
-    view = engine.cluster_view
-    if config.subject_delete_marker_ttl <= 0 or not view.all_understand(Capability.STORE_FORMAT_9):
-        return MarkerRules.ORIGINAL
-    return MarkerRules.FORMAT_10 if view.all_understand(Capability.STORE_FORMAT_10) else MarkerRules.FORMAT_9
+    return engine.cluster_view.choose_rules(RULES_10) if config.subject_delete_marker_ttl > 0 else ORIGINAL_RULES

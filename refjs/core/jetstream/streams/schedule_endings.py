@@ -1,20 +1,20 @@
-"""Marks the log entries that end a schedule, if every server can apply the marked form (STR-SCH-010)."""
+"""Raises the rules level of the log entries that end a schedule, if every server can apply it (STR-SCH-010)."""
 
 from __future__ import annotations
 
 from refjs.core.engine.engine import Engine
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.schedules import cancelled_schedule_subject
-from refjs.core.types.capability import Capability
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_10, RulesLevel
 
 
-def mark_if_ends_schedule(engine: Engine, message: Publish) -> None:
-    """Set ``ends_schedule`` on a message that is about to be proposed, if its headers end a schedule."""
+def raise_rules_if_ends_schedule(engine: Engine, message: Publish) -> None:
+    """Raise the level of a message that is about to be proposed, if its headers end a schedule."""
     if message.header_size and cancelled_schedule_subject(message.body[: message.header_size]):
-        message.ends_schedule = can_mark_schedule_endings(engine)
+        message.rules = choose_schedule_ending_rules(engine)
 
 
-def can_mark_schedule_endings(engine: Engine) -> bool:
-    """Return whether an entry may have ``ends_schedule``."""
+def choose_schedule_ending_rules(engine: Engine) -> RulesLevel:
+    """Return the level of an entry that ends a schedule."""
     # The question covers every server, because the stream may get a replica on an older one during an upgrade.
-    return engine.profile.schedules and engine.cluster_view.all_understand(Capability.STORE_FORMAT_10)
+    return engine.cluster_view.choose_rules(RULES_10) if engine.profile.schedules else ORIGINAL_RULES

@@ -13,7 +13,7 @@ from typing import Final, final
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.disk_space import has_disk_space
-from refjs.core.jetstream.streams.schedule_endings import can_mark_schedule_endings
+from refjs.core.jetstream.streams.schedule_endings import choose_schedule_ending_rules
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.stream.cron import Offset
 from refjs.core.stream.entries import Fire
@@ -28,6 +28,7 @@ from refjs.core.stream.schedules import (
 from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
 from refjs.core.types.message import LostMessage, StoredMessage
+from refjs.core.types.rules_level import ORIGINAL_RULES
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.core.wire.headers import has_header, replace_value
 
@@ -157,10 +158,8 @@ class Scheduler:
         target = target_subject(schedule)
         stored_as = self._stored_as(target)
         renamed = stored_as if stored_as != target else b""
-        ends = following is None and can_mark_schedule_endings(self._engine)
-        self._propose(
-            Fire(schedule.seq, format_schedule_next(following, ahead), timestamp, renamed, ends_schedule=ends)
-        )
+        rules = choose_schedule_ending_rules(self._engine) if following is None else ORIGINAL_RULES
+        self._propose(Fire(schedule.seq, format_schedule_next(following, ahead), timestamp, renamed, rules=rules))
 
 
 def _is_readable(message: StoredMessage) -> bool:

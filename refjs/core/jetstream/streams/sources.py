@@ -25,7 +25,7 @@ from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.core.jetstream.streams.direct_get import direct_get_subscriptions
-from refjs.core.jetstream.streams.schedule_endings import mark_if_ends_schedule
+from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.subject_mapping import make_transform
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.stream.copied import MIRROR, Copied, PassOver, Unexpected
@@ -40,6 +40,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo, StreamInfo
+from refjs.core.types.rules_level import RULES_8, RulesLevel
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -83,8 +84,8 @@ class SourcingGroup(StreamGroup):
         """Return an error if the stream cannot currently store ``message``, and otherwise None."""
 
     @abstractmethod
-    def can_remember_mirrored_ids(self) -> bool:
-        """Return whether the stream has a duplicate window, and all its replicas understand ``Copied.remembers_id``."""
+    def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
+        """Return the highest rules level up to ``wanted`` that all replicas of the stream can apply."""
 
 
 @unique
@@ -402,9 +403,10 @@ class SourceReader(Worker):
             return
         self._in_flight.append(seq)
         if stream.config.allow_rollup_hdrs:
-            mark_if_ends_schedule(self._engine, message)
+            raise_rules_if_ends_schedule(self._engine, message)
         entry = Copied(self.key, previous, seq, self._identity, message)
-        entry.remembers_id = self.key == MIRROR and self._group.can_remember_mirrored_ids()
+        if self.key == MIRROR and stream.config.duplicate_window > 0:
+            entry.rules = self._group.choose_rules(RULES_8)
         self._group.propose(entry, self._on_proposal_applied)
 
     def _transform_subject(self, subject: Subject) -> Subject:

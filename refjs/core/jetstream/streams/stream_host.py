@@ -40,7 +40,7 @@ from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_resto
 from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
-from refjs.core.jetstream.streams.schedule_endings import mark_if_ends_schedule
+from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
 from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
@@ -90,13 +90,13 @@ from refjs.core.stream.entries import (
 )
 from refjs.core.stream.publish_headers import msg_id_if_only_header
 from refjs.core.stream.store import stored_size
-from refjs.core.types.capability import Capability
 from refjs.core.types.config import Retention, StorageKind, StreamConfig
 from refjs.core.types.json_text import quote
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.records import GroupInfo, StreamInfo
+from refjs.core.types.rules_level import RULES_7, RulesLevel
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -196,7 +196,7 @@ class StreamHost(SweptStream):
     def _start_serving(self) -> None:
         forgotten, self._forgotten = self._forgotten, []
         is_interest = self.replica.stream.config.retention is Retention.INTEREST
-        keeps = is_interest and self._all_understand(Capability.STORE_FORMAT_7)
+        keeps = is_interest and self.choose_rules(RULES_7) >= RULES_7
         for name in forgotten:
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._subscribe_to_subjects()
@@ -359,7 +359,7 @@ class StreamHost(SweptStream):
         message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
         if config.allow_msg_schedules:
-            mark_if_ends_schedule(self.engine, message)
+            raise_rules_if_ends_schedule(self.engine, message)
         refused = check_file_message_size(self.replica.stream.config.storage, message)
         is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
         if refused is None and is_due and not config.sealed:
@@ -409,8 +409,8 @@ class StreamHost(SweptStream):
         over = due and self._check_storage_limits([message])
         return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
 
-    def can_remember_mirrored_ids(self) -> bool:
-        return self.replica.stream.config.duplicate_window > 0 and self._all_understand(Capability.STORE_FORMAT_8)
+    def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
+        return self.engine.cluster_view.choose_rules(wanted, self.assignment.group)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
         """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
@@ -667,16 +667,12 @@ class StreamHost(SweptStream):
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(
             sum([len(each.body) for each in messages])
         )
-        has_format_7 = self._all_understand(Capability.STORE_FORMAT_7)
-        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=has_format_7)
+        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), self.choose_rules(RULES_7))
         decided = (self._check_storage_limits(messages, is_atomic=True) if is_due else None) or entry
         if isinstance(decided, PublishBatch):
             self.propose(decided, partial(self._acks.reply_to_batch_commit, reply, batch_id) if reply else None)
         elif reply:
             self._acks.send_error(reply, decided)
-
-    def _all_understand(self, capability: Capability) -> bool:
-        return self.engine.cluster_view.all_understand(capability, self.assignment.group)
 
     def _on_delete_markers_stored(self, markers: list[Stored]) -> None:
         """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""
