@@ -15,13 +15,14 @@ from refjs.testing.peer import RefjsServer
 from tests.support import missing_tools
 
 COMMITS: Final = {"0.1.0": "786e1ac", "0.2.0": "a6a6966", "0.3.0": "88b50a7", "0.4.0": "a5575ba8"}
+PREVIOUS: Final = list(COMMITS)[-1]
 _ROOT: Final = Path(__file__).parents[2]
 
 
-def check_out(version: str, folder: Path) -> Path:
+def check_out(version: str, folder: Path, *further_paths: str) -> Path:
     """Extract the ``refjs`` package of a released version into ``folder``. Skip the test if Git does not have it."""
     missing_tools.require("git")
-    command = ["git", "archive", "--format=zip", COMMITS[version], "refjs"]
+    command = ["git", "archive", "--format=zip", COMMITS[version], "refjs", *further_paths]
     archive = subprocess.run(command, cwd=_ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(f"the Git history of this copy does not contain refjs {version}")

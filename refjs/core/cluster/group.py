@@ -51,6 +51,7 @@ class Group:
         "confirms_erasure",
         "dropped",
         "erased",
+        "format_5_end",
         "has_changes",
         "index_at_start",
         "is_alone",
@@ -94,6 +95,8 @@ class Group:
 
         The entries up to this index are applied in separate batches from the later entries.
         """
+        self.format_5_end = (0, 0)
+        """The index and the term of the last entry that this server logged in store format 5 or earlier."""
         self.dropped = False
         """Whether the group's stream was deleted, so that pending work for the group must be ignored."""
         self.led_since: Nanos = 0
@@ -204,6 +207,11 @@ class Group:
         """
         if self.body_store is not None and has_messages(entry):
             self.body_store.assign_log_locations(committed, entry, shares=self.has_other_voters())
+
+    def is_of_format_5(self, entry: Entry) -> bool:
+        """Return whether an entry was logged in store format 5 or earlier. A new leader may have replaced the last."""
+        index, term = self.format_5_end
+        return entry.index <= index and entry.term <= term
 
     def pop_pending_snapshot(self) -> bytes | None:
         """Return and clear the pending snapshot, if any. Restoring a snapshot makes a damaged replica intact."""
@@ -362,7 +370,11 @@ class GroupLog(Log[E], Generic[E]):
         if group.committed:
             entries, group.committed = group.committed, []
             group.applying = entries[0].index
-            if group.applying <= group.index_at_start:
+            self.took_format_5 = group.is_of_format_5(entries[0])
+            if self.took_format_5:
+                old = [each for each in entries if group.is_of_format_5(each)]
+                entries, group.committed = old, entries[len(old) :]
+            elif group.applying <= group.index_at_start:
                 old = [each for each in entries if each.index <= group.index_at_start]
                 entries, group.committed = old, entries[len(old) :]
             self._terms = _term_start_indexes(entries)

@@ -36,7 +36,13 @@ from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import ClosedLog, Log
-from refjs.core.storage.store_format import MARKERS, STANDALONE_META, write_format_marker
+from refjs.core.storage.store_format import (
+    MARKERS,
+    STANDALONE_META,
+    find_format_5_end,
+    is_migrated_from_format_5,
+    write_format_marker,
+)
 from refjs.core.types.capability import Capability
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.log_line import Level, LogLine
@@ -211,6 +217,9 @@ class ClusterLogs(Logs):
         group = self._open_raft_group(assignment.group, servers, is_new=is_new)
         log = GroupLog(group, GroupCodec(), group.assign_message_locations)
         raft = group.raft
+        if is_migrated_from_format_5(self._disk):
+            last_term = raft.state.memory_log.last_term
+            group.format_5_end = find_format_5_end(self._disk, assignment.group, raft.last_index, last_term)
         if (
             not is_initial_member and raft.last_index == 0
         ):  # Check the log rather than the files, because a crash may have left partly created files.

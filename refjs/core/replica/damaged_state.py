@@ -7,9 +7,7 @@ from typing import Final
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.codec import CorruptData, Reader
-from refjs.core.stream.search import count_matching_from
 from refjs.core.stream.snapshot import read_truncated_stream
-from refjs.core.types.message import StoredMessage
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import Seq
 
@@ -33,14 +31,8 @@ def drop_lost_references(replica: Replica) -> str:
 
 def recount_consumer_pending(replica: Replica) -> None:
     """Drop missing messages from every consumer and recompute ``num_pending``, after messages or entries were lost."""
-    stream, store = replica.stream, replica.stream.store
     for consumer in replica.consumers.values():
-        for seq in [*consumer.unacked_seqs(), *consumer.first]:
-            if seq not in store:
-                consumer.removed(StoredMessage(seq, stream.timestamp, b"", 0, b""), stream.timestamp)
-        consumer.num_pending = len(consumer.first) + count_matching_from(store, consumer.filters, consumer.next_seq)
-        # If a consumer's deletion and creation were lost, it now has the deliveries of its successor.
-        replica.track_unacked_outside_filters(consumer)
+        replica.reconcile_consumer(consumer)
 
 
 def format_ranges(seqs: list[Seq]) -> str:

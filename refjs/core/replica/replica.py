@@ -80,6 +80,7 @@ from refjs.core.types.rules_level import RULES_7, RULES_8
 from refjs.core.types.units import Nanos, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
+_INDEX_VERSION_OF_0_3_0: Final = 3
 
 
 def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes]) -> bytes:
@@ -123,6 +124,12 @@ class Replica:
         """The securely deleted messages that must still be overwritten on disk."""
         self.is_emptied = False
         """Whether a purge has emptied the stream since the log was last flushed, even if new messages followed."""
+        self.applies_format_5 = False
+        """Whether the entries being applied were logged in store format 5 or earlier (``storage.store_format``).
+
+        Two rules of those versions have no rules level. Retention ignored the consumers of a subject with an empty
+        token, and a schedule reformatted the headers of its message.
+        """
 
     # -- applying -----------------------------------------------------------------------------------------------
 
@@ -190,6 +197,8 @@ class Replica:
         stream = self.stream
         consumers = self.consumers_for_subject(entry.subject) if self.consumers else ()
         wanted = bool(consumers) or stream.config.retention is not Retention.INTEREST
+        if self.applies_format_5:
+            wanted = self.would_retain_subject(entry.subject)
         outcome = stream.publish(entry, wanted=wanted, checked=checked)
         if not isinstance(outcome, Stored):
             stream.store.add_stray(entry.location)
@@ -218,7 +227,7 @@ class Replica:
         target = entry.target
         if not target and schedule is not None and schedule.find_loss() is None:
             target = target_subject(schedule)
-        outcome = self.stream.fire(entry, wanted=self.would_retain_subject(target))
+        outcome = self.stream.fire(entry, wanted=self.would_retain_subject(target), reformats=self.applies_format_5)
         if isinstance(outcome, Stored):
             self._notify_consumers_of_stored(outcome, self.consumers_for_subject(target))
         else:
@@ -244,7 +253,11 @@ class Replica:
 
     def would_retain_subject(self, subject: Subject) -> bool:
         """Return whether the retention policy would store a message on ``subject``, given the consumers (STR-RET)."""
-        return self.stream.config.retention is not Retention.INTEREST or bool(self.consumers_for_subject(subject))
+        return self.stream.config.retention is not Retention.INTEREST or bool(self._find_retaining_consumers(subject))
+
+    def _find_retaining_consumers(self, subject: Subject) -> tuple[Consumer, ...]:
+        """Return the consumers for which the retention policy keeps a message on ``subject``."""
+        return () if self.applies_format_5 and not has_no_empty_tokens(subject) else self.consumers_for_subject(subject)
 
     def _publish_batch(self, entry: PublishBatch) -> BatchStored | Refused:
         error = check_batch(self.stream, entry.messages, admits_rollups=entry.rules >= RULES_7)
@@ -396,7 +409,7 @@ class Replica:
         if isinstance(outcome, Removed):
             self._notify_consumers_of_markers(outcome.markers)
         retention.apply_policy_change(
-            self.stream, before, self.consumers_for_subject, has_consumers=bool(self.consumers)
+            self.stream, before, self._find_retaining_consumers, has_consumers=bool(self.consumers)
         )
         self._notify_consumers_of_removals()
         return outcome
@@ -427,7 +440,7 @@ class Replica:
         self._index_consumer(consumer)
         if consumer.filters != filters:
             self._apply_filter_change(consumer)
-            retention.remove_acked(self.stream, kept, self.consumers_for_subject)
+            retention.remove_acked(self.stream, kept, self._find_retaining_consumers)
             self._notify_consumers_of_removals()
         return applied
 
@@ -441,7 +454,7 @@ class Replica:
                 consumer.first, consumer.next_seq = OrderedDict.fromkeys(latest), store.last_seq + 1
         self._recount_pending(consumer)
         self._strayed.pop(consumer.name, None)
-        retention.remove_acked(self.stream, kept, self.consumers_for_subject)
+        retention.remove_acked(self.stream, kept, self._find_retaining_consumers)
         self._notify_consumers_of_removals()
         return applied
 
@@ -462,6 +475,16 @@ class Replica:
             late.start_pending_count(store, consumer)
         else:
             consumer.num_pending += count_matching_from(store, consumer.filters, consumer.next_seq)
+
+    def reconcile_consumer(self, consumer: Consumer) -> None:
+        """Drop the missing messages from a consumer that was not told of every change, and recount ``num_pending``."""
+        stream, store = self.stream, self.stream.store
+        for seq in [*consumer.unacked_seqs(), *consumer.first]:
+            if seq not in store:
+                consumer.removed(StoredMessage(seq, stream.timestamp, b"", 0, b""), stream.timestamp)
+        consumer.num_pending = len(consumer.first) + count_matching_from(store, consumer.filters, consumer.next_seq)
+        # If a consumer's deletion and creation were lost, it now has the deliveries of its successor.
+        self.track_unacked_outside_filters(consumer)
 
     def finish_pending_counts(self) -> None:
         """Finish all background counts of ``num_pending``, so that every consumer's value is exact."""
@@ -489,9 +512,9 @@ class Replica:
         """Remove the messages in one sequence range that no consumer needs, when switching to interest retention."""
         before, all_go = len(self.stream.store), not self.consumers
         messages = self.stream.store.messages_between(
-            entry.start, entry.end, lambda each: all_go or bool(self.consumers_for_subject(each))
+            entry.start, entry.end, lambda each: all_go or bool(self._find_retaining_consumers(each))
         )
-        retention.remove_acked(self.stream, messages, self.consumers_for_subject)
+        retention.remove_acked(self.stream, messages, self._find_retaining_consumers)
         self._notify_consumers_of_removals()
         return Removed(before - len(self.stream.store))
 
@@ -519,7 +542,7 @@ class Replica:
             return self._reset_consumer(consumer, entry.entry)
         applied = consumer.apply(self._still_there(entry.entry))
         if applied.removed:
-            retention.acknowledged(self.stream, applied.removed, self.consumers_for_subject)
+            retention.acknowledged(self.stream, applied.removed, self._find_retaining_consumers)
             self._notify_consumers_of_removals()
         return applied
 
@@ -565,7 +588,7 @@ class Replica:
         others = tuple([each for each in self.consumers.values() if each.name != name])
         if not any(each.filters for each in others):
             return lambda subject: others if has_no_empty_tokens(subject) else ()
-        return lambda subject: tuple([each for each in self.consumers_for_subject(subject) if each.name != name])
+        return lambda subject: tuple([each for each in self._find_retaining_consumers(subject) if each.name != name])
 
     def snapshot(self) -> bytes:
         """Return the whole state as canonical bytes.  The replica does not change."""
@@ -628,7 +651,12 @@ class Replica:
             raise CorruptData(f"unsupported index version {version} (the newest supported is {_INDEX_VERSION})")
         revision, restoring = reader.u64(), reader.read_bool()
         stream = read_stream_checkpoint(reader, profile, body_store, version=version)
-        return cls._of(revision, stream, reader, restoring=restoring)
+        replica = cls._of(revision, stream, reader, restoring=restoring)
+        for consumer in replica.consumers.values():
+            # Up to 0.3.0, such a consumer was not told of the messages whose subject has an empty token.
+            if version <= _INDEX_VERSION_OF_0_3_0 and not consumer.filters:
+                replica.reconcile_consumer(consumer)
+        return replica
 
     def copy_to_body_store(self, body_store: BodyStore) -> tuple[Replica, list[str]]:
         """Copy the replica to ``body_store``. Return the copy and an error text for each unreadable message."""

@@ -65,7 +65,9 @@ class SegmentReplay:
                 self._skip_hole(holes.get(expected), MARK.unpack_from(data)[0])
             expected = index + 1
             set_entry_location(entry, location)
+            self._replica.applies_format_5 = index < found.format_5_end
             replay.apply_entry(entry, _last_seq_after_entry(found, position))
+        self._replica.applies_format_5 = False
         # If the newest checkpoint is damaged, the segment before it can end in a hole too. Each hole hides sequences.
         self._finish_replay([hole for hole in found.holes if hole.first == expected and hole.last == 0])
         self._replica.is_emptied = False

@@ -32,6 +32,7 @@ from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
 from refjs.core.storage.records import Damage
 from refjs.core.storage.segments import Segments
+from refjs.core.storage.store_format import is_migrated_from_format_5
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import Expire, Fire, MessageLost, Publish, Purge
@@ -132,6 +133,8 @@ class StreamLog(Log[GroupEntry]):
         """
         found = self._segments.open()
         self.is_new = found.is_new
+        if found.format_5_end and not is_migrated_from_format_5(self._segments.disk):
+            found.format_5_end = 0  # Version 0.4.0 has replayed and continued the segment with its own rules.
         self._checkpoint_index, self._fallback_index = found.first_index, found.fallback_index
         self.replica = Replica(config, created, profile, self.body_store)
         if found.is_new:
@@ -152,9 +155,9 @@ class StreamLog(Log[GroupEntry]):
             )
         if lost:
             self._queue_log_message(Level.ERROR, lost)
-        # A segment of an earlier format is not continued, because its checksums do not cover the position.
+        # A segment of an earlier format is not continued, because it has other rules or unsalted checksums.
         is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or is_replay_damaged or lost
-        if is_damaged or not self._segments.salt:
+        if is_damaged or found.format_5_end or not self._segments.salt:
             self.checkpoint()
         if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
             self._erase_deleted_messages()
@@ -185,10 +188,12 @@ class StreamLog(Log[GroupEntry]):
     def import_legacy_entries(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
         """Import the readable entries of a log in the old single-file format into this new log."""
         self.is_new = False
+        self.replica.applies_format_5 = True
         for index, entry in entries:
             self.replica.apply(entry)
             paging.make_room(self.replica.stream.store)
             self._segments.next_index = index + 1
+        self.replica.applies_format_5 = False
         self.replica.terminated.clear()
         if damage is not None:
             self._queue_log_message(

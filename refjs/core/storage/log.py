@@ -41,6 +41,8 @@ class Log(ABC, Generic[E]):
     """The reason why the log could not be opened, or an empty string if the log is open."""
     has_journal: bool = False
     """Whether ``record_last_seq_change`` must be called for each entry."""
+    took_format_5: bool = False
+    """Whether the latest ``take_committed`` returned entries that were logged in store format 5 or earlier."""
     hidden: bool = False
     """Whether the log failed to open because its files are inaccessible.
 

@@ -105,6 +105,8 @@ class Opened:
     unwritten: list[str] = field(default_factory=list)
     """The segment files that were created just before a crash and never received a complete checkpoint."""
     is_new: bool = False
+    format_5_end: int = 0
+    """The index after the entries that were read from segments of format 5 or earlier, or 0 if none was read."""
     lacks_fallback: bool = False
     """Whether the checkpoint before the newest one may be unable to replace it, because of damage."""
 
@@ -212,6 +214,8 @@ class Segments:
                 self.usage.set_final_size(self.number, self.size)
             self.number, self._file = number, self.name(number)
             self._read_records(number, data, begin, found)
+            if _has_intact_header(data) and _HEADER.unpack_from(data)[1] <= _SALTED:
+                found.format_5_end = self.next_index
         found.is_new = not after
         self._uncompressed = dict.fromkeys([number for number in numbers if self.usage.size(number)])
         return found

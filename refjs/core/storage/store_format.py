@@ -4,6 +4,10 @@ A marker file names the store's format. Versions 0.1.0 and 0.2.0 know no marker,
 format as damaged. The marker is therefore named like a metadata log and a Raft log that are encrypted with an unknown
 key, which makes those versions refuse to start before they change any file.
 
+Version 0.4.0 changed two rules without a new kind of log entry (``Replica.applies_format_5``), so an entry alone does
+not show which rules it had. A second marker therefore records that the store skipped that version. Each log of such a
+store knows where its older entries end.
+
 No file of the store is directly in its root directory, because nats-server deletes such files when it starts.
 
 See docs/run-the-server/durability.md.
@@ -19,10 +23,14 @@ from refjs.core.storage.disk import Disk, DiskError, Unreadable
 from refjs.core.storage.encrypted_log import EncryptedFile
 
 FORMAT: Final = 10
+"""A release raises the format by at most one (docs/internals/contributing.md)."""
 MARKERS: Final = "meta~format.d/"
 STANDALONE_META: Final = "meta.d/"
 """The directory of a standalone server's metadata log. An account name cannot contain a dot, so there is no clash."""
 _MARKER: Final = f"{MARKERS}log~"
+_FORMAT_OF_0_3_0: Final = 5
+_FROM_FORMAT_5: Final = f"{MARKERS}from~5"
+_FORMAT_5_END: Final = "format~5~"
 _PURPOSE: Final = "meta"
 _TEXT: Final = b"This store has format %d. Earlier versions of refjs cannot open it.\n"
 
@@ -38,12 +46,35 @@ def write_format_marker(disk: Disk, *, is_new: bool) -> None:
         raise WrongKey(f"the store was written by a later version of refjs (format {latest}, supported: {FORMAT})")
     if latest == FORMAT:
         return
+    if latest <= _FORMAT_OF_0_3_0 and (latest or not is_new):
+        disk.replace(_FROM_FORMAT_5, b"This store was migrated from format 5 or an earlier format.\n")
+        disk.sync_now()
     if is_new:
         with suppress(DiskError):  # The first write of real data reports the error.
             disk.append(f"{_MARKER}{FORMAT}", _TEXT % FORMAT)
     else:
         disk.append(f"{_MARKER}{FORMAT}", _TEXT % FORMAT)
         disk.sync_now()
+
+
+def is_migrated_from_format_5(disk: Disk) -> bool:
+    """Return whether 0.3.0 or an earlier version has used the store, and 0.4.0 has not replayed its entries."""
+    return bool(disk.list(_FROM_FORMAT_5))
+
+
+def find_format_5_end(disk: Disk, group: str, index: int, term: int) -> tuple[int, int]:
+    """Return the last index and term that a Raft log had at its first opening after a migration from format 5.
+
+    ``index`` and ``term`` describe the present end of the log. The first call records them in the name of a file, where
+    a flipped bit in the data cannot change them.
+    """
+    prefix = f"{group}/{_FORMAT_5_END}"
+    for name in disk.list(prefix):
+        numbers = name.removeprefix(prefix).split("~")
+        if all(each.isascii() and each.isdigit() for each in numbers):
+            return int(numbers[0]), int(numbers[-1])
+    disk.replace(f"{prefix}{index}~{term}", b"1")
+    return index, term
 
 
 def has_standalone_meta_log(disk: Disk) -> bool:

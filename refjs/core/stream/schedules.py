@@ -22,7 +22,7 @@ from refjs.core.types.config import StreamConfig
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.time_text import TimeTextError, format_time, parse_duration, parse_time
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
-from refjs.core.wire.headers import CRLF, get, has_header, with_headers
+from refjs.core.wire.headers import CRLF, build, get, has_header, parse, with_headers
 
 ONCE: Final = b"purge"
 """The value of ``Nats-Schedule-Next`` for a schedule that will not fire again."""
@@ -255,10 +255,11 @@ def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | Non
     return schedule.find_loss() or _find_message_to_publish(store, schedule).find_loss()
 
 
-def build_scheduled_message(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
-    """Build the message that ``schedule`` publishes when it fires."""
+def build_scheduled_message(store: MessageStore, schedule: StoredMessage, entry: Fire, *, reformats: bool) -> Publish:
+    """Build the message that ``schedule`` publishes. ``reformats`` gives each header the form ``Name: value``."""
     block, origin = schedule.headers(), _find_message_to_publish(store, schedule)
-    kept = CRLF.join([line for line in origin.headers().split(CRLF) if not _is_omitted_header(line.partition(b":")[0])])
+    copied = build(b"", parse(origin.headers())) if reformats else origin.headers()
+    kept = CRLF.join([line for line in copied.split(CRLF) if not _is_omitted_header(line.partition(b":")[0])])
     pairs = [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
     ttl, rollup = get(block, _TTL), get(block, _ROLLUP)
     if ttl:

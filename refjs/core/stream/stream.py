@@ -346,10 +346,11 @@ class Stream:
         for message in self._matching(subject) if subject else ():
             self._remove_message(message)
 
-    def fire(self, entry: Fire, *, wanted: bool) -> PublishOutcome | Removed:
+    def fire(self, entry: Fire, *, wanted: bool, reformats: bool = False) -> PublishOutcome | Removed:
         """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
 
         ``wanted`` is false if the stream has interest retention and no consumer is interested in the message.
+        ``build_scheduled_message`` explains ``reformats``.
         """
         self.timestamp = max(self.timestamp, entry.timestamp)
         schedule = self.store.get(entry.seq) if entry.seq in self.schedules.fired else None
@@ -357,7 +358,7 @@ class Stream:
             return Removed(0)
         self.schedules.fired[entry.seq] = entry.timestamp
         if wanted and schedules.find_loss(self.store, schedule) is None:
-            made = schedules.build_scheduled_message(self.store, schedule, entry)
+            made = schedules.build_scheduled_message(self.store, schedule, entry, reformats=reformats)
             return self._keep(made, _parse_publish_headers(made))
         # A message that cannot be built, because its content is unreadable, must not replace anything.
         replaced = b"" if wanted else schedules.find_rollup_subject(schedule, entry)

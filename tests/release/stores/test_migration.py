@@ -55,6 +55,8 @@ def test_a_standalone_migration_can_be_interrupted_anywhere(home: Path) -> None:
     states = [files for _, files in disk.distinct()]
     if int(home.parent.name.removeprefix("version_")) < 5:
         assert len(states) > 10
+    elif home.parent.name == "version_5":  # Each stream gets a checkpoint, which ends the rules of 0.3.0.
+        assert len(states) > len(expected)
     else:  # These stores need only the new marker.
         assert sorted(states, key=len) == [before, before | {MARKER: disk.read(MARKER)}]
     for files in states:

@@ -60,6 +60,7 @@ def apply_readable_entries(
         if fact is not None:
             replay.resume_at(fact.after if entry is None else fact.before)
         if entry is not None and entry.kind is EntryKind.NORMAL:
+            replica.applies_format_5 = group.is_of_format_5(entry)
             replay.apply_entry(codec.decode(entry.data), None if fact is None else fact.after)
     replay.finish(hidden)
     if replica.erased or bodies.segments.usage.is_erasing:

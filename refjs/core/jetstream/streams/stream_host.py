@@ -479,6 +479,7 @@ class StreamHost(SweptStream):
         if self._checkpoints.timer.deadline is None and self.log.needs_checkpoint():
             self._checkpoints.wait_until_idle()
         while committed:
+            self.replica.applies_format_5 = self.log.took_format_5
             for index, entry in committed:
                 if self.quota.limits_bytes:
                     self.quota.mark_usage_stale(self.name)
@@ -499,6 +500,7 @@ class StreamHost(SweptStream):
                     )
                 if not isinstance(entry, (Publish, Publishes)):
                     self._follow_up_on_every_replica(entry)
+            self.replica.applies_format_5 = False
             committed = self.log.take_committed()
         while self.replica.erased:
             self.log.erase(self.replica.erased.pop())
