@@ -8,6 +8,7 @@ from pkgutil import walk_packages
 import pytest
 
 
+@pytest.mark.smoke  # CI runs only the fast tests on the compiled build, and this one takes too long to qualify.
 @pytest.mark.parametrize("package", ["refjs", "sim"])
 def test_every_module_can_be_imported(package: str) -> None:
     """mypyc accepts some constructs that fail only when their module is loaded."""

@@ -1,5 +1,6 @@
-"""A replica of refjs 0.2.0 or 0.3.0, from the Git history, applies each log entry to the same state.
+"""A replica of refjs 0.2.0 or later, from the Git history, applies this version's log entries to the same state.
 
+A rolling upgrade needs this direction. ``tests/release/upgrades`` tests the other one.
 See docs/run-the-server/upgrading.md.
 """
 
@@ -95,7 +96,7 @@ def _apply_as_older(version: str, tmp_path_factory: pytest.TempPathFactory) -> I
 
 
 def without_newer_formats(entry: GroupEntry) -> GroupEntry:
-    """Return the entry that a leader proposes while a replica runs an older version."""
+    """Return the entry that a leader proposes while a replica runs 0.3.0 or an older version."""
     if isinstance(entry, Publish):
         return Publish(entry.subject, entry.header_size, entry.body, entry.timestamp)
     if isinstance(entry, Publishes | PublishBatch):
@@ -125,7 +126,7 @@ def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"], scope="module")
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0", "0.4.0"], scope="module")
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
 @example(
     config=StreamConfig(name="S", subjects=["a"]),
@@ -138,7 +139,8 @@ def test_older_version_applies_each_entry_identically(
     """The older version reads this version's snapshots and entries, and reaches a byte-identical state."""
     replica = Replica(config, 0, DEFAULT)
     for step in (*log, *further):
-        entry = step.entry(replica) if isinstance(step, Send) else without_newer_formats(step)
+        entry = step.entry(replica) if isinstance(step, Send) else step
+        entry = entry if version == "0.4.0" else without_newer_formats(entry)
         before = snapshot_for_older_version(replica, entry)
         outcome = replica.apply(entry)
         if version == "0.2.0" and isinstance(outcome, Removed) and outcome.markers:

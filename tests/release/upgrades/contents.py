@@ -46,7 +46,7 @@ class _Client:
         until = self._link.now() + timeout
         while len(answers) < expected and self._link.now() < until:
             for arrival in self._link.arrivals(until):
-                for event in self._parser.feed(arrival.data or b""):
+                for event in self._parser.feed(arrival.data or b"") if arrival.conn == "reader" else ():
                     if isinstance(event, MsgReceived):
                         answers[event.subject] = json.loads(event.payload or "null")
 

@@ -105,8 +105,23 @@ def _list_differences(reopened: Contents, running: Contents, actual: Contents) -
     return [
         f"{path} was {reopened.get(path)!r:.200}, and is {actual.get(path)!r:.200}"
         for path in _list_differing_paths(reopened, actual)
-        if _find_unit(path) in changed
+        if _find_unit(path) in changed and not _follows_from_new_copies(path, reopened, running, actual)
     ]
+
+
+def _follows_from_new_copies(path: str, reopened: Contents, running: Contents, actual: Contents) -> bool:
+    """Return whether a mirror or a source can have changed a fact by catching up after both restarts.
+
+    Each version stores new copies by its own rules, and they can displace older messages. They never alter those.
+    """
+    stream, section, key, *_ = (*path.split("/"), "")
+    last_seq = f"{stream}/state/last_seq"
+    is_copy = f"{stream}/config/sources" in actual or f"{stream}/config/mirror/name" in actual
+    if not is_copy or min(reopened.get(last_seq, 0), actual[last_seq]) <= running.get(last_seq, 0):
+        return False
+    if section == "message":
+        return int(key) > running.get(last_seq, 0) or path not in actual or path not in reopened
+    return section == "state"
 
 
 def _list_differing_paths(one: Contents, other: Contents) -> list[str]:

@@ -27,8 +27,8 @@ Arrived = list[tuple[str, bytes | None]]
 _SECOND: Final = 10**9
 _TRAVEL: Final = 10_000
 _HASTE: Final = 4
-_ELECTIONS: Final = 8 * _SECOND
-"""The time in which a starting cluster elects all its leaders. It is fixed, so that all versions stay in step."""
+_STARTUP: Final = 14 * _SECOND
+"""The time in which a cluster of any version elects its leaders, and its mirrors and sources reconnect."""
 
 
 def _make_disk(files: Files) -> MemoryDisk:
@@ -120,7 +120,7 @@ class Cluster:
         net.now = now
         for name in net.names:
             net.start(name)
-        net.run(_ELECTIONS)
+        net.run(_STARTUP)
         self._connections: dict[str, _Connection] = {}
         self._arrived: Arrived = []
         self._opened = 0
