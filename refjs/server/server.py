@@ -25,7 +25,7 @@ from refjs.core.engine.events import Announced, LimitsChanged, SecurityChanged
 from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
-from refjs.core.storage.disk import DiskError
+from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
 from refjs.core.types.profile import DEFAULT, Profile
@@ -48,6 +48,7 @@ from refjs.server.machine.gauges import Gauges
 from refjs.server.machine.zones import KnownZones
 from refjs.server.options import VERSION, ClusterConfig, LeafConfig, ServerOptions
 from refjs.server.server_id import RandomIdentity
+from refjs.server.unreadable_metadata import retry_while_metadata_unreadable
 from refjs.server.websocket_listener import websocket_auth_config
 from refjs.support.core_build import CORE
 
@@ -163,8 +164,11 @@ class Server:
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
             self._routes = self._create_route_manager(self.options.cluster, sockets)
-        machine, member = self._create_broker_and_cluster_node(
-            self._build_broker_options(self._listeners.advertised_endpoints(), security)
+        machine, member = await retry_while_metadata_unreadable(
+            self._create_broker_and_cluster_node,
+            self._build_broker_options(self._listeners.advertised_endpoints(), security),
+            self._disk,
+            self.log,
         )
         self._node = EventLoop(
             machine,
@@ -562,6 +566,8 @@ class Server:
                 keys=self._build_store_keyring(),
                 **seams,
             )
+        except Unreadable:
+            raise
         except (DiskError, WrongKey) as error:
             raise StartError(f"Can't start JetStream: {error}") from error
         except ClaimsError as error:

@@ -12,7 +12,8 @@ A power failure loses unsynced writes. The ``Fate`` of a power failure selects w
 prefix of them, or a prefix plus part of the next write (a torn write). A torn write may be followed by zeros in the
 file.
 
-The simulated disk can also be full, slow, wiped, or silently corrupted (see ``sim.world.disk_corruption``).
+The simulated disk can also be full, slow, wiped, or silently corrupted (see ``sim.world.disk_corruption``). Its
+reads can fail, for all files or for one range, without any change to the data.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from enum import StrEnum, unique
 from functools import partial
 from typing import Final, TypeAlias, assert_never, final
 
-from refjs.core.storage.disk import DiskError, DiskFull
+from refjs.core.storage.disk import DiskError, DiskFull, Unreadable
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, Nanos
 from sim.world.batched_rng import BatchedRng
@@ -57,6 +58,7 @@ class DiskBehaviour:
 
 VOTES: Final = ("ballot.a", "ballot.b")
 """The name suffixes of the files that store a Raft term and vote."""
+_WHOLE_FILE: Final = 1 << 60
 _EDGE: Final = 24
 """The approximate size in bytes of a record header, which holds the length, checksum and record number."""
 
@@ -223,12 +225,15 @@ class SimDisk:
         "_unsynced",
         "_visible",
         "_world",
+        "bad_range",
         "capacity",
+        "failed_reads",
         "full",
         "generation",
         "is_healthy",
         "jitter_ns",
         "left",
+        "reads_left",
         "server",
         "sync_ns",
         "written",
@@ -257,6 +262,11 @@ class SimDisk:
 
         A negative value means that no power failure is scheduled.
         """
+        self.reads_left = -1
+        """The number of reads left before an outage, in which every read fails. A negative value means no outage."""
+        self.bad_range = "", 0, 0
+        """The file name, the first offset and the end of a range that cannot be read, although its data is intact."""
+        self.failed_reads = 0
         self.server = ""
         """The name of the server that owns this disk."""
         self.written = 0
@@ -288,10 +298,23 @@ class SimDisk:
 
     def read(self, name: str) -> bytes:
         """Return the visible content of the file ``name``, or empty bytes if the file does not exist."""
+        self._count_read_or_fail(name, 0, _WHOLE_FILE)
+        return self._visible_content(name)
+
+    def _visible_content(self, name: str) -> bytes:
         return bytes(self._visible[name].data()) if name in self._visible else b""
+
+    def _count_read_or_fail(self, name: str, at: int, size: int) -> None:
+        file, first, end = self.bad_range
+        if self.reads_left == 0 or (name == file and at < end and first < at + size):
+            self.failed_reads += 1
+            raise Unreadable(f"read {name}: input/output error")
+        if self.reads_left > 0:
+            self.reads_left -= 1
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Return up to ``size`` visible bytes of the file ``name``, starting at offset ``at``."""
+        self._count_read_or_fail(name, at, size)
         return bytes(self._visible[name].data()[at : at + size]) if name in self._visible else b""
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
@@ -310,9 +333,11 @@ class SimDisk:
 
     def replace(self, name: str, data: bytes) -> None:
         """Atomically replace the content of the file ``name`` with ``data``."""
-        before = self.read(name)
+        before = self._visible_content(name)
         self._emit_fault_trigger_event(Cue.REPLACES_A_FILE)
         self._apply_unsynced_write(_Replace(name, data))
+        if name == self.bad_range[0]:  # The new file occupies other sectors.
+            self.bad_range = "", 0, 0
         if self._disk_behaviour == DiskBehaviour() and self._has_durable_directory(name):
             self._cancel_unsynced_writes(name, before)
             self._durable[name] = _File(data)
@@ -328,6 +353,7 @@ class SimDisk:
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""
+        self._count_read_or_fail(prefix, 0, 0)
         return sorted(name for name in self._visible if name.startswith(prefix))
 
     def space(self) -> tuple[int, int] | None:

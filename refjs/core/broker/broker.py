@@ -60,6 +60,7 @@ from refjs.core.engine.logs import LocalLogs, Logs
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.process_info import NoProcessInfo, ProcessInfo
 from refjs.core.engine.timers import Timer
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.memory import MemoryDisk
@@ -102,6 +103,7 @@ class Broker:
         rng = Rng(seed)
         if logs is None:
             logs = _open_standalone_logs(options, disk, keys)
+        logs.replaces_unreadable_metadata = options.replaces_unreadable_metadata
         self._has_started = False
         self.connections_changed: Callable[[Account], None] = lambda _account: None
         """A callback that runs after a client or leaf node has joined or left an account."""
@@ -160,7 +162,8 @@ class Broker:
         """
         return Hooks(
             write_logs=self._write_jetstream_changes,
-            lose_disk=self._disable_jetstream_on_error,
+            lose_disk=self._handle_disk_error,
+            await_message=self._await_message,
             describe=lambda: self._info.next(),  # noqa: PLW0108
             connected=self._on_client_connected,
             disconnected=self._on_client_disconnected,
@@ -362,7 +365,10 @@ class Broker:
         engine = self.engine
         self._run_pending_work()
         if engine.now >= engine.timers.quiet_until:
-            engine.timers.fire_due(engine.now)
+            try:
+                engine.timers.fire_due(engine.now)
+            except UnreadableMessage as error:  # The remaining timers fire in the next turn, which is due at once.
+                self._handle_disk_error(error)
             self._run_pending_work()
 
     def _run_pending_work(self) -> None:
@@ -377,7 +383,10 @@ class Broker:
                 return
             for worker in awake:
                 worker.awake = False
-                worker.work()
+                try:
+                    worker.work()
+                except UnreadableMessage as error:
+                    self._handle_disk_error(error)
                 engine.router.deliver_server_messages()
             if engine.backlog.is_used:
                 engine.backlog.end_worker_round()
@@ -468,12 +477,32 @@ class Broker:
         If the disk write fails, the broker drops the unsent acknowledgements and disables JetStream. Data that is
         already on disk is left untouched and becomes available again after a restart.
         """
-        if not self.engine.logs.gathers:
-            return
+        logs = self.engine.logs
         try:
-            self.engine.logs.flush()
+            if logs.gathers:
+                logs.flush()
+            while logs.failed_reads and self.jetstream is not None:
+                group, reason = logs.failed_reads.pop()
+                self.jetstream.read_retries.close_stream(group, reason)
         except DiskError as error:
             self._disable_jetstream_on_error(error)
+
+    def _await_message(self, error: UnreadableMessage) -> None:
+        if self._has_started and self.jetstream is not None:
+            self.jetstream.read_retries.await_message(error)
+        else:  # The stream is closed instead, and opened again later.
+            raise error
+
+    def _handle_disk_error(self, error: DiskError) -> None:
+        """Close the stream that a read error has interrupted. Disable JetStream after any other error."""
+        if not (isinstance(error, UnreadableMessage) and self._has_started and self.jetstream is not None):
+            self._disable_jetstream_on_error(error)
+            return
+        retries = self.jetstream.read_retries
+        try:
+            retries.close_stream(retries.find_group(error), str(error))
+        except DiskError as failure:
+            self._disable_jetstream_on_error(failure)
 
     def _disable_jetstream_on_error(self, error: DiskError) -> None:
         """Disable JetStream after a disk error, but keep serving core NATS.

@@ -139,6 +139,11 @@ class DetachedLogs(LocalLogs):
             shown = ", ".join(others[:_NAMES_SHOWN])
             self.cluster.log(Level.WARN, f"JetStream streams that are not served in standalone mode: {shown}{more}")
 
+    def close_group(self, assignment: AssignStream) -> None:
+        if self.is_borrowed(assignment):  # Its Raft group can be opened only at startup.
+            raise DiskError(f"stream {assignment.log_label} belongs to a cluster, and its files cannot be read")
+        super().close_group(assignment)
+
     def is_borrowed(self, assignment: AssignStream) -> bool:
         return assignment.group in self._opened
 

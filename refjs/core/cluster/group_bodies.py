@@ -279,7 +279,7 @@ class GroupBodies(BodyStore):
 
     def finish_index_snapshot(self) -> None:
         """Finish ``save_index_snapshot`` after the snapshot has replaced the Raft log file."""
-        self.segments.truncate_to_checkpoint(self._completed)
+        self.segments.truncate_to_checkpoint(self._completed, is_complete=True)
         self._remove_old_checkpoints()
         self._prune_journal()
 

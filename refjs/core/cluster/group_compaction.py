@@ -29,8 +29,9 @@ from refjs.core.cluster.replica_work import Topic
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.disk import Unreadable
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage
 
@@ -74,7 +75,7 @@ class GroupCompaction:
             logs.disk.refresh_free_space()
             is_applied = not group.committed and group.snapshot is None and group.raft.state.restoring is None
             if is_applied and not logs.disk.is_low:
-                with suppress(LostBodyError):  # The next start repairs the index.
+                with suppress(LostBodyError, Unreadable):  # The next start repairs the index, or replays the log.
                     self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
 
     def _apply_entries_and_run_maintenance(self, group: Group, jetstream: JetStream) -> None:
@@ -272,7 +273,10 @@ def _abort_snapshot_transfers(group: Group) -> None:
 def _dispatch_replica_note(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Pass a note to the module that owns its topic. A note of an unknown topic is ignored."""
     if note.topic == Topic.PART_REQUEST:
-        snapshot_download.send_snapshot_part(logs, group, host, note)
+        try:
+            snapshot_download.send_snapshot_part(logs, group, host, note)
+        except UnreadableMessage as error:  # The follower repeats its request.
+            host.engine.hooks.await_message(error)
     elif note.topic == Topic.PART:
         snapshot_download.receive_snapshot_part(logs, group, host, note)
     elif note.topic == Topic.BODY_REQUEST:

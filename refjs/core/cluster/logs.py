@@ -19,8 +19,9 @@ from refjs.core.cluster.placement import Candidate, choose, unique_tag_of
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.cluster.replica_work import IN_PARTS, Topic
 from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.unreadable_replicas import UnreadableReplicas
 from refjs.core.cluster.waiting_founders import WaitingFounders
-from refjs.core.engine.logs import Logs, stream_open_error_text
+from refjs.core.engine.logs import Logs, build_unreadable_log, stream_open_error_text
 from refjs.core.engine.timers import Timers
 from refjs.core.errors.table import ApiError
 from refjs.core.raft.config import RaftConfig
@@ -31,7 +32,7 @@ from refjs.core.replica.damaged_state import drop_lost_references
 from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
 from refjs.core.replica.replica import Replica
-from refjs.core.storage.body_store import SEGMENT_SHIFT
+from refjs.core.storage.body_store import SEGMENT_SHIFT, UnreadableMessage
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 from refjs.core.storage.headroom import as_headroom_disk
@@ -50,7 +51,7 @@ from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
-from refjs.core.types.units import SECOND, Nanos, ServerId
+from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 
 _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
 """The clock skew allowed for when a stream's creation time is compared with this server's start time."""
@@ -134,6 +135,8 @@ class ClusterLogs(Logs):
         """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
         self._founders = WaitingFounders()
+        self.unreadable = UnreadableReplicas(self._disk)
+        self.failed_reads = []
         self._lines: list[LogLine] = []
         self.left_out: set[ServerId] = set()
         """The other servers that are cut off from the meta leader together with this server.
@@ -187,10 +190,41 @@ class ClusterLogs(Logs):
     def open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
     ) -> tuple[Log[GroupEntry], Replica]:
+        self.unreadable.decide_repair(assignment.group, self.now)
         try:
             return self._open_stream_group(assignment, config, profile)
-        except (NotAllowed, Unreadable, WrongKey) as error:
+        except Unreadable as failure:
+            self.unreadable.record_closing(assignment.group, self.now)
+            return build_unreadable_log(str(failure)), Replica(config, assignment.timestamp, profile)
+        except (NotAllowed, WrongKey) as error:
             return self._take_stream_offline(assignment, error), Replica(config, assignment.timestamp, profile)
+
+    def close_group(self, assignment: AssignStream) -> None:
+        self._forget_group(assignment.group)
+        self.unreadable.record_closing(assignment.group, self.now)
+        self._disk.sync_now()  # Opening the log deletes the files that its newest snapshot does not need.
+
+    def report_disk_error(self, group: Group, error: DiskError) -> None:
+        """Handle an error that has interrupted a group's work. A read error affects only the group's own stream."""
+        if not isinstance(error, Unreadable) or group.name == META:
+            self.fault = str(error)
+        elif self.unreadable.is_repairable(group.name) and group.state_health is not ReplicaHealth.BROKEN:
+            self.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
+        else:
+            group.dropped = True
+            self.timers.set(group.timer, None)
+            self.failed_reads.append((group.name, str(error)))
+
+    def forget_read_errors(self, group: str) -> None:
+        self.unreadable.forget_group(group)
+
+    def fetch_from_peers(self, assignment: AssignStream, replica: Replica, error: UnreadableMessage) -> None:
+        group = self.groups[assignment.group]
+        if group.has_other_voters() and not group.dropped:
+            try:
+                self.start_segment_repair(group, replica, error.seq)
+            except Unreadable as failure:  # Only the leader's snapshot can replace an index page.
+                self.report_disk_error(group, failure)
 
     def _take_stream_offline(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
         """Take a stream offline on this server because its files are unusable, and leave the files untouched.
@@ -208,7 +242,7 @@ class ClusterLogs(Logs):
     ) -> tuple[Log[GroupEntry], Replica]:
         files, is_initial_member = self._disk.list(f"{assignment.group}/"), self._is_initial_member(assignment)
         for name in files:
-            with suppress(Unreadable):  # the other replicas can restore damaged data
+            with suppress(Unreadable):  # this read checks only the permissions
                 self._disk.read_part(name, 0, 1)
         if not files:
             self._disk.replace(_joined_marker_file(assignment), b"%d" % assignment.revision)
@@ -245,7 +279,7 @@ class ClusterLogs(Logs):
             self._founders.record_unopened_stream(assignment, is_new=self._is_new_stream(assignment))
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
-        has_left = self._read_revision_file(_left_marker_file(assignment.group)) > 0
+        has_left = self._read_revision_file(assignment.group, _left_marker_file(assignment.group)) > 0
         return assignment.is_founding_member(self._options.me, self.placement_revision(assignment), has_left=has_left)
 
     def _is_new_stream(self, assignment: AssignStream) -> bool:
@@ -301,13 +335,13 @@ class ClusterLogs(Logs):
             group.is_damage_logged = True
         group.schedule_transfer_or_repair()
 
-    def start_segment_repair(self, group: Group, replica: Replica, loss: LostMessage) -> None:
+    def start_segment_repair(self, group: Group, replica: Replica, seq: Seq) -> None:
         """Start the repair of the segment in which a message cannot be read."""
-        message = replica.stream.store.get(loss.seq) if group.state_health is not ReplicaHealth.BROKEN else None
-        if message is not None and loss.seq not in group.work.unreadable:
+        message = replica.stream.store.get(seq) if group.state_health is not ReplicaHealth.BROKEN else None
+        if message is not None and seq not in group.work.unreadable:
             if message.location:
                 group.work.damaged_segments[message.location >> SEGMENT_SHIFT] = False
-            self.mark_damaged(group, f"message {loss.seq} cannot be read")
+            self.mark_damaged(group, f"message {seq} cannot be read")
 
     def fetch_missing_bodies(self, group: Group, replica: Replica) -> None:
         """Start fetching the messages whose bodies this replica does not have."""
@@ -319,7 +353,7 @@ class ClusterLogs(Logs):
         group = self.groups[assignment.group]
         if not group.has_other_voters():
             return False
-        self.start_segment_repair(group, replica, loss)
+        self.start_segment_repair(group, replica, loss.seq)
         if not self.peers_support_replica_notes(group):
             group.transfer_leadership(self.now, for_any=True)
         return True
@@ -394,6 +428,8 @@ class ClusterLogs(Logs):
             return
         if group is None or not group.raft.state.open:
             self._early_votes.buffer_vote_request(message.group, message.message)
+            if isinstance(message.message, AppendEntries):
+                self.unreadable.record_leader_contact(message.group, self.now)
         elif isinstance(message.message, InstallSnapshot) and _is_snapshot_offer(message.message):
             known = group.work.offer
             if known is None or known.term <= message.message.term:
@@ -452,6 +488,9 @@ class ClusterLogs(Logs):
     def _open_raft_group(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
         file, cipher = open_raft_log_file(self._disk, name, self._keys).open_with_current_key()
         store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
+        store.wal.is_replaceable = (
+            self.replaces_unreadable_metadata if name == META else self.unreadable.is_repairable(name)
+        )
         rules = self._options.rules
         # A server with an empty log may have lost its entries and could vote for a candidate that lacks them.
         if self._options.joins:
@@ -534,11 +573,14 @@ class ClusterLogs(Logs):
 
     def drop_group(self, assignment: AssignStream) -> None:
         self._founders.forget_unopened_stream(assignment.group)
-        group = self.groups.pop(assignment.group, None)
+        self._forget_group(assignment.group)
+        self._delete_group_files(assignment.group, assignment.revision)
+
+    def _forget_group(self, name: str) -> None:
+        group = self.groups.pop(name, None)
         if group is not None:
             group.dropped = True
             self.timers.set(group.timer, None)
-        self._delete_group_files(assignment.group, assignment.revision)
 
     def drop_deleted(self, known: set[str]) -> None:
         """Delete the files of streams that were deleted while this server was behind on the meta log.
@@ -571,18 +613,21 @@ class ClusterLogs(Logs):
         The records of departed groups are needed only while a restart could replay old stream assignments from the meta
         log. Once the meta log has been compacted, the old stream assignments can no longer be replayed.
         """
-        for name in self._disk.list(LEFT):
-            self._disk.remove(name)
+        with suppress(Unreadable):  # the next compaction tries again
+            for name in self._disk.list(LEFT):
+                self._disk.remove(name)
 
     def placement_revision(self, assignment: AssignStream) -> int:
         """Return the revision of the assignment that placed the stream on this server, or 0 if there is none."""
-        return self._read_revision_file(_joined_marker_file(assignment))
+        return self._read_revision_file(assignment.group, _joined_marker_file(assignment))
 
-    def _read_revision_file(self, name: str) -> int:
+    def _read_revision_file(self, group: str, name: str) -> int:
         """Return the revision number stored in the file ``name``: 0 if the file is missing, 1 if it is damaged."""
         try:
             data = self._disk.read(name) or b"0"
         except Unreadable:
+            if not self.unreadable.is_repairable(group):
+                raise
             return 1
         return int(data) if data.isdigit() else 1
 
@@ -631,8 +676,12 @@ class ClusterLogs(Logs):
         group = self.groups.get(assignment.group)
         if adopted is None or group is None:
             return False
+        try:
+            placed = self.placement_revision(assignment)
+        except Unreadable:  # The file may show that the assignment is out of date.
+            return True
         return assignment.should_server_keep_replica(
-            self._options.me, max(adopted, last_unapplied_revision(group), self.placement_revision(assignment))
+            self._options.me, max(adopted, last_unapplied_revision(group), placed)
         )
 
 

@@ -490,8 +490,8 @@ class Node:
         if self.broker.jetstream is not None:
             try:
                 self._compaction.apply_and_compact(group, self.broker.jetstream)
-            except DiskError as error:  # a partly applied entry is applied again after a restart
-                self._logs.fault = str(error)
+            except DiskError as error:  # a partly applied entry is applied again when the log is next opened
+                self._logs.report_disk_error(group, error)
         if group.raft.lags() or ((group.has_reclaimable_space() or group.work.has_more) and not self._logs.fault):
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():

@@ -22,6 +22,7 @@ from refjs.core.engine.router import Router
 from refjs.core.engine.secrets import Secrets
 from refjs.core.engine.timers import Timer, Timers
 from refjs.core.lazy_dataclass import dataclass
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.disk import DiskError
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.log_line import Level, LogLine
@@ -58,7 +59,9 @@ class Hooks:
     write_logs: Callable[[], None]
     """Writes pending changes to the JetStream logs, which must happen before clients are notified of the changes."""
     lose_disk: Callable[[DiskError], None]
-    """Shuts down JetStream after a disk write fails."""
+    """Shuts down JetStream after a failed write. After an ``UnreadableMessage``, it closes only that stream."""
+    await_message: Callable[[UnreadableMessage], None]
+    """Reports a failed read that has changed nothing. The stream's consumers and schedules are resumed later."""
     describe: Callable[[], str]
     """Returns the description of this server that system events include (EVT-SYS-007)."""
     connected: Callable[[Connection], None]
@@ -102,7 +105,7 @@ class Engine:
         self.backlog = Backlog(
             self.timers, self._resume_backlog, self._log_loop_message_drop, incremental=self.incremental
         )
-        self.router = Router(rng.split(), hooks.write_logs, cluster_view.understands, self.backlog)
+        self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, cluster_view.understands, self.backlog)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
         self.router.describe_client = self.audit.client_json_for_peers

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
@@ -43,6 +43,10 @@ class Logs(ABC):
     """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
     last_checkpoint_turn: Nanos = 0
     """The latest time at which a stream has been told that it may begin a checkpoint."""
+    replaces_unreadable_metadata: bool = False
+    """The broker option of the same name."""
+    failed_reads: list[tuple[str, str]]
+    """The groups whose work was interrupted by a read error, each with that error. Their streams must be closed."""
 
     @abstractmethod
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
@@ -63,6 +67,16 @@ class Logs(ABC):
     def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
         """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
         return False
+
+    def fetch_from_peers(self, assignment: AssignStream, replica: Replica, error: UnreadableMessage) -> None:  # noqa: B027 - only replicas have peers
+        """Ask the other replicas, if there are any, for a message that the disk keeps failing to read."""
+
+    @abstractmethod
+    def close_group(self, assignment: AssignStream) -> None:
+        """Close a stream's log after a read error, as a crash would. Raise ``DiskError`` if a write fails."""
+
+    def forget_read_errors(self, group: str) -> None:  # noqa: B027 - only replicas keep track of them
+        """Record that the reads of a stream succeed again."""
 
     def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
         """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
@@ -154,6 +168,13 @@ class Logs(ABC):
         """Stop accepting entries because the disk has failed."""
 
 
+def build_unreadable_log(reason: str) -> Log[GroupEntry]:
+    """Return the placeholder for the log of a stream that is closed because of the read error ``reason``."""
+    from refjs.core.storage.log import ClosedLog
+
+    return ClosedLog("its files cannot be read", hidden=True, read_error=reason)
+
+
 def stream_open_error_text(error: Exception) -> str:
     """Return the error text that clients see for a stream that cannot be opened.
 
@@ -161,8 +182,6 @@ def stream_open_error_text(error: Exception) -> str:
     """
     if isinstance(error, NotAllowed):
         return "its files may not be read and written"
-    if isinstance(error, Unreadable):
-        return "its files cannot be read"
     return "it needs another key or a later version" if isinstance(error, WrongKey) else "its log is damaged"
 
 
@@ -181,6 +200,7 @@ class LocalLogs(Logs):
         """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
         self._accounts = accounts
         self.disk = as_headroom_disk(disk)
+        self.failed_reads = []
         self._alarms = 0
         """The value of ``disk.alarms`` when all streams were last asked to free space."""
         self._deleted: set[str] = set()
@@ -244,7 +264,7 @@ class LocalLogs(Logs):
             from refjs.core.replica.metadata_repair import check_encryption_keys
 
             check_encryption_keys(disk, keys)
-        log = SalvagedLog(disk, *open_standalone_meta_log(disk, keys))
+        log = SalvagedLog(disk, *open_standalone_meta_log(disk, keys), is_replaceable=self.replaces_unreadable_metadata)
         if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
             from refjs.core.replica.metadata_repair import MetadataRepair
 
@@ -263,9 +283,11 @@ class LocalLogs(Logs):
         try:
             files = StreamFiles(self.disk, self._keys, assignment, self._known.get(assignment.group))
             log = files.open(config, profile, self._encrypted_groups)
-        except (NotAllowed, Unreadable, WrongKey, LostBodyError, CorruptData) as error:
+        except Unreadable as failure:
+            return build_unreadable_log(str(failure)), Replica(config, assignment.timestamp, profile)
+        except (NotAllowed, WrongKey, LostBodyError, CorruptData) as error:
             self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
-            hidden = isinstance(error, (NotAllowed, Unreadable))
+            hidden = isinstance(error, NotAllowed)
             return ClosedLog(stream_open_error_text(error), hidden=hidden), Replica(
                 config, assignment.timestamp, profile
             )
@@ -293,13 +315,13 @@ class LocalLogs(Logs):
         from refjs.core.replica.metadata_salvage import UNASSIGNED
 
         for note in self.disk.list(UNASSIGNED):
-            with suppress(Unreadable):
+            with suppress(Unreadable):  # The next start tries again.
                 group = self.disk.read(note).decode(errors="replace")
                 # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
                 if group not in known and _unassigned_marker_file_name(group) == note:
                     for name in self.disk.list(f"streams/{group}"):
                         self.disk.remove(name)
-            self.disk.remove(note)
+                self.disk.remove(note)
 
     def _clear_unassigned_mark(self, group: str) -> None:
         """Delete the marker that ``mark_unassigned`` wrote for ``group``, if there is one."""
@@ -315,8 +337,21 @@ class LocalLogs(Logs):
         log = self._streams.pop(assignment.group, None)
         if log is not None:
             log.end()
-        StreamFiles(self.disk, self._keys, assignment).remove()
+        with suppress(Unreadable):  # The files of a directory that cannot be listed stay on the disk.
+            StreamFiles(self.disk, self._keys, assignment).remove()
         self._has_dropped = self._sync_always
+
+    def close_group(self, assignment: AssignStream) -> None:
+        log = self._streams.pop(assignment.group)
+        if log.leads():  # The replies to the entries before the failed one are already queued.
+            log.write()
+            log.end()
+        self.disk.sync_now()  # Opening the log deletes the files that its newest checkpoint does not need.
+
+    def _end_after_read_error(self, log: StreamLog, error: Unreadable) -> None:
+        """End a log whose entries are written, but whose checkpoint or erasure is half done."""
+        log.end()
+        self.failed_reads += [(group, str(error)) for group, each in self._streams.items() if each is log]
 
     def flush(self) -> None:
         if self._alarms != self.disk.alarms:  # Idle streams must free their unused space too.
@@ -330,8 +365,11 @@ class LocalLogs(Logs):
         promised, self._has_dropped = self._has_dropped, False
         for log in touched:
             promised = log.has_promised or promised
-            if log.flush():
-                self._rolled.append(log)
+            try:
+                if log.flush():
+                    self._rolled.append(log)
+            except Unreadable as error:
+                self._end_after_read_error(log, error)
         if promised and self._sync_always:
             self.disk.sync_now()
 
@@ -357,7 +395,10 @@ class LocalLogs(Logs):
             for log in due:
                 self.disk.refresh_free_space()
                 if not self.disk.is_low:
-                    log.checkpoint_at_shutdown()
+                    try:
+                        log.checkpoint_at_shutdown()
+                    except Unreadable:  # The next start replays the log instead.
+                        log.end()
 
     def end(self) -> None:
         for log in self._streams.values():

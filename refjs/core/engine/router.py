@@ -38,6 +38,7 @@ from refjs.core.engine.message_trace import (
     is_tracing_disabled,
     with_hop_header,
 )
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.types.capability import Capability
 from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
@@ -275,12 +276,19 @@ class Router:
     """Delivers messages, and tracks which connections have pending output."""
 
     def __init__(
-        self, rng: Rng, write_logs: Callable[[], None], understands: Callable[[str, Capability], bool], backlog: Backlog
+        self,
+        rng: Rng,
+        write_logs: Callable[[], None],
+        on_read_error: Callable[[UnreadableMessage], None],
+        understands: Callable[[str, Capability], bool],
+        backlog: Backlog,
     ) -> None:
         """Create a router that calls ``write_logs`` before sending any of the server's own messages.
 
-        ``understands`` returns whether a cluster server has a capability.
+        ``understands`` returns whether a cluster server has a capability. ``on_read_error`` receives the error of a
+        service that could not read a stream, so that the other receivers and the client's next operations are served.
         """
+        self._on_read_error = on_read_error
         self.understands = understands
         self.connections: dict[ConnId, Connection] = {}
         self.dirty: list[Connection] = []
@@ -357,7 +365,10 @@ class Router:
                 if not subscription.defers:
                     self.propose_deferred()
                 self.requester = requester
-                subscription.sink(message)
+                try:
+                    subscription.sink(message)
+                except UnreadableMessage as error:
+                    self._on_read_error(error)
                 self.requester = None
         self.deliver_server_messages()
         self._depth = 0
@@ -365,6 +376,11 @@ class Router:
     def discard_server_messages(self) -> None:
         """Discard all messages that the server has queued, without delivering them."""
         self.posts.clear()
+
+    def discard_api_responses(self, account: Account, kind: bytes) -> None:
+        """Discard the queued JetStream API responses of the type ``kind`` in ``account``."""
+        start = b'{"type":"io.nats.jetstream.api.v1.%b"' % kind
+        self.posts = [each for each in self.posts if each[0] is not account or not each[1].body.startswith(start)]
 
     def defer_proposal(self, propose: Callable[[], None]) -> None:
         """Store the callback ``propose``, so that a log entry can be proposed later as part of a batch.
@@ -378,7 +394,10 @@ class Router:
         """Propose the log entry that a stream or consumer has deferred, if there is one."""
         propose, self.deferred = self.deferred, None
         if propose is not None:
-            propose()
+            try:
+                propose()
+            except UnreadableMessage as error:
+                self._on_read_error(error)
 
     # -- routing --------------------------------------------------------------------------------------------------
 
@@ -535,7 +554,7 @@ class Router:
 
     # -- delivering -----------------------------------------------------------------------------------------------
 
-    def deliver_to_subscription(self, subscription: Subscription, message: Message) -> bool:
+    def deliver_to_subscription(self, subscription: Subscription, message: Message) -> bool:  # noqa: C901, PLR0912 - a helper would cost a call per message
         """Deliver a message to a client or an internal service. Return whether the message counts as received."""
         sink = subscription.sink
         if sink is not None:
@@ -546,7 +565,11 @@ class Router:
                 return True
             if self.deferred is not None and not subscription.defers:
                 self.propose_deferred()
-            return sink(message)
+            try:
+                return sink(message)
+            except UnreadableMessage as error:
+                self._on_read_error(error)
+                return True
         connection = subscription.client
         assert isinstance(connection, Connection), "a local subscription without a sink must belong to a client"
         options = connection.options

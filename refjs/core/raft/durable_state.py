@@ -293,6 +293,8 @@ class DiskStore(Store):
 
     def _reconcile_spare_snapshot(self, recovery: Recovery) -> Recovery:
         """Repair the start of the log from the spare snapshot, or else bring the spare snapshot up to date."""
+        # An intact log needs no spare snapshot, and replaces one that cannot be read.
+        self._spare.is_replaceable = self.wal.is_replaceable or recovery.damage is None
         try:
             spare = self._spare.recover()
         except WrongKey:  # The key has changed.
@@ -307,7 +309,7 @@ class DiskStore(Store):
         return recovery
 
     def _recover_hard_state(self, found: Recovered) -> None:
-        contents = [self._read_hard_state(name) for name in self._hard_states]
+        contents = self._read_hard_states()
         lasts = [_last_intact_hard_state(data) for data in contents]
         known = [hard_state for hard_state, _ in lasts if hard_state is not None]
         whole = max(end for _, end in lasts)
@@ -320,12 +322,19 @@ class DiskStore(Store):
         found.fresh = empty and not found.hard_state_lost and found.hard_state == HardState()
         self._is_new_group = any(data.startswith(_encode_hard_state(_NEW_GROUP)) for data in contents)
 
-    def _read_hard_state(self, name: str) -> bytes:
-        """Return the contents of one hard state file. An unreadable file is treated as corrupt."""
-        try:
-            return self._disk.read(name)
-        except Unreadable:
-            return b"?"
+    def _read_hard_states(self) -> list[bytes]:
+        """Return the contents of both hard state files. One may be unreadable if the other is wholly intact."""
+        contents, failure = list[bytes](), ""
+        for name in self._hard_states:
+            try:
+                contents.append(self._disk.read(name))
+            except Unreadable as error:
+                failure = str(error)
+                contents.append(b"?")
+        is_needed = failure != "" and not self.wal.is_replaceable
+        if is_needed and not any(0 < len(data) == _last_intact_hard_state(data)[1] for data in contents):
+            raise Unreadable(failure)
+        return contents
 
     def create(self, *, is_new_group: bool = False) -> None:
         self._is_new_group = is_new_group

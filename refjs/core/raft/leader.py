@@ -21,7 +21,7 @@ from refjs.core.raft.messages import (
 from refjs.core.raft.progress import Mode, Progress
 from refjs.core.raft.snapshot_transfer import SnapshotTransfer
 from refjs.core.raft.state import Role, State
-from refjs.core.storage.disk import DiskError
+from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.types.units import ServerId, next_beat
 
 
@@ -102,7 +102,7 @@ def _replicate_to_follower(state: State, peer: ServerId, progress: Progress) -> 
     prev_term = state.memory_log.term_at(prev_index)
     if prev_term == UNKNOWN or prev_index < state.memory_log.base_index:
         prev_term = _read_entry_term_from_disk(state, prev_index)
-        entries = [] if prev_term == UNKNOWN else state.store.read(progress.next, state.config.batch_bytes)
+        entries = [] if prev_term == UNKNOWN else _read_entries(state, progress.next, state.config.batch_bytes)
         if not entries:
             _start_snapshot_transfer(state, progress)
             return False
@@ -121,8 +121,16 @@ def _read_entry_term_from_disk(state: State, index: int) -> int:
         return 0
     if state.snapshot is not None and state.snapshot.index == index:
         return state.snapshot.term
-    found = state.store.read(index, 0)
+    found = _read_entries(state, index, 0)
     return found[0].term if found else UNKNOWN
+
+
+def _read_entries(state: State, first: int, size: int) -> list[Entry]:
+    """Return stored entries, or none if the disk fails the read. The follower then gets a snapshot instead."""
+    try:
+        return state.store.read(first, size)
+    except Unreadable:
+        return []
 
 
 def _start_snapshot_transfer(state: State, progress: Progress) -> None:

@@ -8,11 +8,8 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.body_store import LostBodyError
-from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.erasure import erase_unused_records_in_range
 from refjs.core.storage.log_segments import IN_ENTRY, offset_in_file
 from refjs.core.stream.store import MessageStore
@@ -54,10 +51,9 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
                 if expanded:
                     bodies.compress_whole_segment(expanded)
                 expanded = number
-            with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
-                erase_unused_records_in_range(
-                    segments, number, (first, last), _find_live_record_offsets(store, bodies, number)
-                )
+            erase_unused_records_in_range(
+                segments, number, (first, last), _find_live_record_offsets(store, bodies, number)
+            )
             segments.usage.clear_stray_record_range(number)
     if is_checkpointed:
         segments.remove_unused()

@@ -236,6 +236,8 @@ class MetadataRepair:
         try:
             return self._disk.read(name).decode(errors="replace")
         except Unreadable:
+            if not self._log.is_replaceable:
+                raise
             return ""
 
     def _read_assignment_from_log(self, directory: str, known: AssignStream | None) -> AssignStream | None:
@@ -249,6 +251,8 @@ class MetadataRepair:
         try:
             latest, created, has_holes = _read_latest_stream_config(segments)
         except (CorruptData, LostBodyError, WrongKey, NotAllowed, Unreadable) as error:
+            if isinstance(error, Unreadable) and not self._log.is_replaceable:
+                raise
             raise _UnknownStreamError(str(error)) from error
         if latest is None or (has_holes and known is not None and known.revision > latest.revision):
             return None

@@ -22,7 +22,9 @@ UNIDENTIFIED: Final = "meta.d/unidentified"
 class SalvagedLog:
     """The readable contents of the metadata log in ``file``. Reading them changes no file."""
 
-    def __init__(self, disk: Disk, file: str, cipher: Cipher | None) -> None:
+    def __init__(self, disk: Disk, file: str, cipher: Cipher | None, *, is_replaceable: bool = False) -> None:
+        self.is_replaceable = is_replaceable
+        """Whether a file that the disk cannot read counts as damaged. Otherwise, ``Unreadable`` is raised."""
         self.file = file
         self.cipher = cipher
         self.entries: list[MetaEntry | None] = []
@@ -30,6 +32,7 @@ class SalvagedLog:
         self.problem = ""
         """A description of the damage that completes a sentence about the file, or an empty string."""
         wal = Wal(ReadOnlyDisk(disk), file, cipher)
+        wal.is_replaceable = is_replaceable
         recovery = wal.recover()
         self.is_missing = recovery.missing and not recovery.torn_bytes
         self.is_torn = recovery.torn_bytes > 0
@@ -63,6 +66,8 @@ class SalvagedLog:
         try:
             data = disk.read(self.file)
         except Unreadable:
+            if not self.is_replaceable:
+                raise
             return
         records = [each for each in find_intact_records(data) if each.at >= damage.at]
         if not records:

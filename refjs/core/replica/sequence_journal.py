@@ -66,10 +66,7 @@ class SequenceJournal:
     def read(self, first_index: int) -> dict[int, Applied]:
         """Return the readable facts about the log file that starts at ``first_index``, by entry index."""
         name = f"{self._directory}/{first_index}"
-        try:
-            data = self._disk.read(name)
-        except Unreadable:
-            return {}
+        data = self._disk.read(name)
         facts: dict[int, Applied] = {}
         at = next_intact_record_offset(data, 0, len(data), UNSALTED)
         while at < len(data):
@@ -98,10 +95,7 @@ class SequenceJournal:
 
     def has_intact_end(self, first_index: int) -> bool:
         """Return whether the newest facts about the log file that starts at ``first_index`` are readable."""
-        try:
-            data = self._disk.read(f"{self._directory}/{first_index}")
-        except Unreadable:
-            return False
+        data = self._disk.read(f"{self._directory}/{first_index}")
         end = 0
         while (at := next_intact_record_offset(data, end, len(data), UNSALTED)) < len(data):
             end = at + parse_record(data, at, len(data), UNSALTED).size + OVERHEAD

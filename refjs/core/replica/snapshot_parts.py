@@ -20,6 +20,7 @@ from refjs.core.replica.replica import Replica, checkpoint_with_index
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.codec import CorruptData, Reader, Writer
+from refjs.core.storage.disk import Unreadable
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
@@ -87,7 +88,7 @@ class SnapshotSource:
             body: bytes | None
             try:
                 body = self._body_store.read(row.location) if row.size else b""
-            except LostBodyError:
+            except (LostBodyError, Unreadable):
                 body = find_body(seq)
             messages.u64(seq)
             messages.i64(row.ts)

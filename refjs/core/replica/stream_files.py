@@ -8,13 +8,14 @@ directory without the "unfinished" marker is never removed before its contents h
 from __future__ import annotations
 
 from collections.abc import Callable, Container
+from contextlib import suppress
 from typing import Final, final
 
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.stream_log import StreamLog
 from refjs.core.storage.cipher import Keyring, WrongKey
-from refjs.core.storage.disk import Disk
+from refjs.core.storage.disk import Disk, Unreadable
 from refjs.core.storage.log import DurableLog
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.profile import Profile
@@ -66,7 +67,8 @@ class StreamFiles:
         """Raise ``NotAllowed`` if any file of the stream lacks read or write permission, even an unused file."""
         for key in (self._keys.current, *self._keys.former):
             for name in self._list_files(key):
-                self._disk.read_part(name, 0, 1)
+                with suppress(Unreadable):  # A bad sector matters only if the stream needs its data.
+                    self._disk.read_part(name, 0, 1)
 
     def remove(self) -> None:
         """Remove all files of a deleted stream."""

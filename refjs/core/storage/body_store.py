@@ -7,6 +7,8 @@ from collections.abc import Callable
 from struct import Struct
 from typing import Final, NamedTuple, final
 
+from refjs.core.storage.disk import Unreadable
+
 SEGMENT_SHIFT: Final = 40
 """The number of low bits of a disk location that hold the offset within a segment file.
 
@@ -33,6 +35,15 @@ class Survivor(NamedTuple):
 
 class LostBodyError(Exception):
     """Data in the body store is damaged. ``str(error)`` gives the operator the file name and byte offset."""
+
+
+class UnreadableMessage(Unreadable):
+    """The disk has failed a read of the body or the index page of the message ``seq``, which is in ``body_store``."""
+
+    def __init__(self, reason: str, body_store: BodyStore, seq: int) -> None:
+        super().__init__(reason)
+        self.body_store = body_store
+        self.seq = seq
 
 
 class BodyStore(ABC):
@@ -87,7 +98,7 @@ class BodyStore(ABC):
 
     @abstractmethod
     def read(self, offset: int) -> bytes:
-        """Return the blob at ``offset``. Raise ``LostBodyError`` if the disk has lost the blob."""
+        """Return the blob at ``offset``. Raise ``LostBodyError`` if it is damaged, or else ``Unreadable``."""
 
     @abstractmethod
     def mark_in_use(self, offset: int, size: int) -> None:

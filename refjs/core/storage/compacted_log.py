@@ -78,7 +78,12 @@ class CompactedLog:
         """
         if recovery.damage is not None and recovery.damage.at == 0:
             for name in reversed(list(self._kept)):
-                repaired = log.recover_from_old_log(name) if self._replace_reference_with_copy(name) else None
+                try:
+                    repaired = log.recover_from_old_log(name) if self._replace_reference_with_copy(name) else None
+                except Unreadable:
+                    if not log.is_replaceable:
+                        raise
+                    continue
                 if repaired is not None:
                     return repaired
         return recovery
@@ -88,14 +93,11 @@ class CompactedLog:
 
         A copy is needed because the repaired log no longer refers to the segment, which is therefore deleted.
         """
-        try:
-            if self._disk.read_part(name, 0, len(_REFERENCE)) != _REFERENCE:
-                return True
-            segment = self._group + self._disk.read(name).removeprefix(_REFERENCE).decode("utf-8", "replace")
-            # Only the newest file can precede the log, or the one before it if a crash interrupted a compaction.
-            if name not in list(self._kept)[-2:] or segment not in self._disk.list(self._group):
-                return False
-            self._disk.replace(name, self._disk.read(segment))
-        except Unreadable:
+        if self._disk.read_part(name, 0, len(_REFERENCE)) != _REFERENCE:
+            return True
+        segment = self._group + self._disk.read(name).removeprefix(_REFERENCE).decode("utf-8", "replace")
+        # Only the newest file can precede the log, or the one before it if a crash interrupted a compaction.
+        if name not in list(self._kept)[-2:] or segment not in self._disk.list(self._group):
             return False
+        self._disk.replace(name, self._disk.read(segment))
         return True

@@ -24,7 +24,10 @@ class NotAllowed(DiskError):  # noqa: N818 - named after the condition
 
 
 class Unreadable(DiskError):  # noqa: N818 - named after the condition
-    """No process can read the file, for example because of a bad sector. Other files may still be intact."""
+    """A read failed, for example because of a bad sector or an outage of a network file system.
+
+    The data may be intact, so the caller must not treat it as lost. A later read can succeed.
+    """
 
 
 class DiskFull(DiskError):  # noqa: N818 - named after the condition

@@ -36,8 +36,8 @@ class EncryptedFile:
     def _has_file(self, key: str) -> bool:
         try:
             return bool(self._disk.read_part(self._file_name(key), 0, 1))
-        except Unreadable:  # The file exists but is damaged.
-            return True
+        except Unreadable:  # Opening a file that does not exist can fail too.
+            return self._file_name(key) in self._disk.list(self._file_name(key))
 
     def check(self) -> None:
         """Raise ``WrongKey`` if the log is encrypted with a key that is not configured.

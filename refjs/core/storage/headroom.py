@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.core.storage.disk import Disk, DiskError, DiskFull
+from refjs.core.storage.disk import Disk, DiskError, DiskFull, NotAllowed, Unreadable
 
 RESERVE: Final = "reserve.d/space"
 _UNLIMITED: Final = 1 << 60
@@ -148,8 +148,11 @@ class HeadroomDisk:
 
     def _reserve_file_size(self) -> int:
         if self._reserve < 0:
-            self._reserve = 0
-            self._reserve = len(self._disk.read(RESERVE))
+            try:
+                self._reserve = len(self._disk.read(RESERVE))
+            except (NotAllowed, Unreadable):  # The file holds no data, so it can be written again.
+                self._reserve = 0
+                self._disk.remove(RESERVE)
         return self._reserve
 
     def _release_reserve_for_write(self, size: int, error: DiskFull) -> None:

@@ -43,6 +43,8 @@ class Log(ABC, Generic[E]):
     """Whether ``record_last_seq_change`` must be called for each entry."""
     took_format_5: bool = False
     """Whether the latest ``take_committed`` returned entries that were logged in store format 5 or earlier."""
+    read_error: str = ""
+    """The failed read because of which the log is closed, or an empty string. Opening the log again can succeed."""
     hidden: bool = False
     """Whether the log failed to open because its files are inaccessible.
 
@@ -130,8 +132,9 @@ class LocalLog(Log[E]):
 class ClosedLog(Log[E]):
     """A placeholder for a group's log that could not be opened. The placeholder is empty and rejects all proposals."""
 
-    def __init__(self, fault: str, *, hidden: bool) -> None:
+    def __init__(self, fault: str, *, hidden: bool, read_error: str = "") -> None:
         self.fault = fault
+        self.read_error = read_error
         self.hidden = hidden
 
     def propose(self, entry: E) -> int:

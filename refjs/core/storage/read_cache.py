@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from refjs.core.storage.body_store import LostBodyError
-from refjs.core.storage.disk import Disk, Unreadable
+from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
 from refjs.core.storage.records import (
     BAD_FRAME,
     FRAME_SIZE,
@@ -61,8 +61,8 @@ class ReadCache:
                 size = parse_data_length(data[begin : begin + FRAME_SIZE], salt_at_offset(salt, at))
                 data, begin = self._read_through_cache(number, at, max(size, 0) + OVERHEAD, end)
                 found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
-        except Unreadable as error:
-            raise LostBodyError(str(error)) from error
+        except NotAllowed as error:  # The permissions were checked when the file's stream was opened.
+            raise Unreadable(str(error)) from error
         if found.size < 0 or found.problem:
             raise LostBodyError(f"{self._name(number)} is damaged at byte {at}")
         return found.number, data[begin + FRAME_SIZE : begin + FRAME_SIZE + found.size]
@@ -84,7 +84,10 @@ class ReadCache:
                 ahead = _AHEAD  # The access is sequential, so read further ahead.
                 del self._windows[index]
                 break
-        data = self._disk.read_part(self._name(number), at, max(size, min(ahead, end - at)))
+        try:
+            data = self._disk.read_part(self._name(number), at, max(size, min(ahead, end - at)))
+        except Unreadable:  # A bad sector may lie only in the bytes that are read ahead.
+            data = self._disk.read_part(self._name(number), at, size)
         self._windows.insert(0, (number, at, data))
         del self._windows[_WINDOWS_MAX:]
         return data, 0

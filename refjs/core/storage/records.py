@@ -22,7 +22,7 @@ from typing import Final, final
 from zlib import crc32
 
 from refjs.core.lazy_dataclass import dataclass
-from refjs.core.storage.disk import Disk, Unreadable
+from refjs.core.storage.disk import Disk
 
 _FRAME: Final = Struct("<IQI")  # data length, number, data checksum
 _CHECKED: Final = Struct("<IQII")  # a frame followed by its checksum
@@ -271,10 +271,7 @@ class RecordReader:
         begin = offsets[at]
         after = max(at + 1, bisect_right(offsets, begin + size) - 1)
         end = offsets[after] if after < len(offsets) else self._end
-        try:
-            data = disk.read_part(self.name, begin, end - begin)
-        except Unreadable:
-            return []
+        data = disk.read_part(self.name, begin, end - begin)
         records: list[bytes] = []
         for number in range(at, after):
             start = offsets[number] - begin

@@ -250,11 +250,8 @@ class Segments:
         name, size = self.name(number), 0 if self.usage.is_unused(number) else self.usage.size(number)
         if self.disk.is_compressed(name):  # A file is fsynced before it is compressed, so this would be damage.
             return False
-        try:
-            is_there = size > 0 and len(self.disk.read_part(name, 0, 1)) > 0
-            return is_there and not self.disk.read_part(name, size - 1, 1)
-        except Unreadable:
-            return False
+        is_there = size > 0 and len(self.disk.read_part(name, 0, 1)) > 0
+        return is_there and not self.disk.read_part(name, size - 1, 1)
 
     def start_segment(self, usage: Reader | None, *, beside_log: bool = False) -> None:
         """Start a new segment, for a caller that stores its checkpoint elsewhere, such as in a Raft snapshot.
@@ -281,19 +278,22 @@ class Segments:
         self.number = 0
         self.roll_segment(b"", beside_log=beside_log)
 
-    def truncate_to_checkpoint(self, number: int) -> None:
+    def truncate_to_checkpoint(self, number: int, *, is_complete: bool = False) -> None:
         """Cut off the data that was appended to a segment after the checkpoint had recorded its size.
 
         In an earlier log file, that data is the entries that were copied to the next log file. Call
         ``truncate_to_checkpoint`` only after the log file has been replaced, because the segment is the same file until
-        then.
+        then. ``is_complete`` means that the file is known to have at least the recorded size.
         """
         name, size = self.name(number), self.usage.size(number)
         if not size or self.disk.is_compressed(name):
             return
-        with suppress(Unreadable):  # ``check`` reports the file.
-            if self.disk.read_part(name, size, 1):
-                self.disk.truncate(name, size)
+        try:
+            is_longer = len(self.disk.read_part(name, size, 1)) > 0
+        except Unreadable:  # A secure delete would not find the copies of messages in the rest of the file.
+            is_longer = is_complete
+        if is_longer:
+            self.disk.truncate(name, size)
 
     def _clear_caches(self) -> None:
         self._windows.clear_cache()
@@ -649,16 +649,15 @@ class Segments:
         Raise ``LostBodyError`` if no choice matches the checksum. Encrypted records are never equal.
         """
         positions = [(each >> SEGMENT_SHIFT, each & _OFFSET) for each in (location, other)]
-        with suppress(Unreadable):
-            for number, at in positions if self._cipher is None else ():
-                frame = self.disk.read_part(self.name(number), at, FRAME_SIZE)
-                size = parse_data_length(frame, salt_at_offset(self._salt_for_segment(number), at))
-                copies = [
-                    self.disk.read_part(self.name(each), begin + FRAME_SIZE, max(size, 0)) for each, begin in positions
-                ]
-                data = merge_damaged_copies(frame, copies[0], copies[1]) if size > 0 else None
-                if data is not None:
-                    return data
+        for number, at in positions if self._cipher is None else ():
+            frame = self.disk.read_part(self.name(number), at, FRAME_SIZE)
+            size = parse_data_length(frame, salt_at_offset(self._salt_for_segment(number), at))
+            copies = [
+                self.disk.read_part(self.name(each), begin + FRAME_SIZE, max(size, 0)) for each, begin in positions
+            ]
+            data = merge_damaged_copies(frame, copies[0], copies[1]) if size > 0 else None
+            if data is not None:
+                return data
         raise LostBodyError(f"{self.name(positions[0][0])} is damaged at byte {positions[0][1]}, and so is its copy")
 
     def _find_buffered_record(self, at: int) -> bytes:
@@ -683,10 +682,7 @@ class Segments:
 
         An erased record has the index 0 and no data.
         """
-        try:
-            data, (at, salt) = self.disk.read(self.name(number)), self.first_offset_and_salt(number)
-        except Unreadable:
-            return []
+        data, (at, salt) = self.disk.read(self.name(number)), self.first_offset_and_salt(number)
         found: list[tuple[int, int, bytes]] = []
         is_log = self.usage.raft_log_offset_and_salt(number)[0] > 0
         while (at := next_intact_record_offset(data, at, len(data), salt)) < len(data):

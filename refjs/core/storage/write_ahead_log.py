@@ -149,6 +149,7 @@ class Wal:
         "damage",
         "first_index",
         "generation",
+        "is_replaceable",
         "keep_as",
         "name",
         "salt",
@@ -158,6 +159,8 @@ class Wal:
         """Use the file ``name``. If the file is a link to an earlier log file, ``written_as`` is the log's name."""
         self._disk = disk
         self._log = written_as or name
+        self.is_replaceable = False
+        """Whether the log can be restored from elsewhere, so that a file that cannot be read counts as damaged."""
         self.salt = UNSALTED
         self.generation = 0
         """The number of times that ``replace_with_checkpoint`` has replaced the file.
@@ -215,11 +218,13 @@ class Wal:
         """Read the log file, truncate any torn write at its end, and return the contents.
 
         If the log file does not exist, the first write creates it. Raise ``WrongKey`` if the log file was encrypted
-        with a different key.
+        with a different key, and ``Unreadable`` if the disk cannot read it.
         """
         try:
             data = self._disk.read(self.name)
         except Unreadable:
+            if not self.is_replaceable:
+                raise
             return self._record_recovery_damage(0, "the disk cannot read it", 1, b"", [])
         written = size_without_trailing_zeros(data)
         if written == 0:
@@ -271,7 +276,7 @@ class Wal:
         data = self._read_or_empty(self.name)
         head, before = (
             _parse_header(data, self._log),
-            Wal(self._disk, former, self._cipher, written_as=self._log).recover(),
+            self._recover_other_file(former, self._log),
         )
         if isinstance(head, str):
             return None
@@ -282,6 +287,11 @@ class Wal:
         return self._recover_remaining_records(
             data, (before.first_index, before.checkpoint, known), "the previous log file"
         )
+
+    def _recover_other_file(self, name: str, written_as: str) -> Recovery:
+        other = Wal(self._disk, name, self._cipher, written_as=written_as)
+        other.is_replaceable = self.is_replaceable
+        return other.recover()
 
     def recover_with_checkpoint(self, first_index: int, checkpoint: bytes) -> Recovery | None:
         """Recover a log whose header or checkpoint is lost, given a copy of them.
@@ -346,7 +356,7 @@ class Wal:
         if checkpoint is None or not head.is_apart:
             return checkpoint
         file = checkpoint.decode("utf-8", "surrogatepass")
-        found = Wal(self._disk, file, self._cipher).recover()
+        found = self._recover_other_file(file, "")
         if not found.checkpoint or found.first_index != head.first_index:
             return None
         self.checkpoint_file, self._repaired = file, self._repaired or found.repaired
@@ -573,8 +583,10 @@ class Wal:
         self.damage = None
 
     def _read_or_empty(self, name: str) -> bytes:
-        """Return the contents of a file, or empty bytes if the disk cannot read the file."""
+        """Return the contents of a file, or empty bytes if the disk cannot read it and the log is replaceable."""
         try:
             return self._disk.read(name)
         except Unreadable:
+            if not self.is_replaceable:
+                raise
             return b""

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.segment_usage import SegmentUsage
 from refjs.core.stream.index_rebuild import body_label
 from refjs.core.stream.message_index import ROWS
@@ -35,10 +36,17 @@ def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
 def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
     """Move the live message bodies and index pages out of ``segment``.
 
-    Compaction skips any message body that cannot be read from disk. Each call starts at the sequence ``start`` and
-    stops after about ``most`` messages, or an equivalent amount of work on index pages. Return the sequence at which
-    the next call should start, or 0 if compaction of the segment is complete.
+    Compaction skips a damaged message body, and ends if the disk fails a read. The segment then stays in use. Each call
+    starts at the sequence ``start`` and stops after about ``most`` messages, or an equivalent amount of work on index
+    pages. Return the sequence at which the next call should start, or 0 if compaction of the segment has ended.
     """
+    try:
+        return _move_live_data(store, segment, start, most)
+    except Unreadable:
+        return 0
+
+
+def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) -> Seq:
     pages = store.pages
     assert pages is not None
     for number in pages.pages_referring_to_segment(segment, start):
@@ -63,7 +71,7 @@ def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> None:
 
 
 def move_body_to_newest_segment(store: MessageStore, seq: Seq) -> bool:
-    """Copy the body of a message on disk to the newest segment. Return False if the body cannot be read."""
+    """Copy the body of a message on disk to the newest segment. Return False if the body is damaged."""
     body_store, message = store.body_store, store.get_existing_message(seq)
     assert body_store is not None
     try:

@@ -20,6 +20,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from typing import Final, final
 
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.incremental_state import Removals, Tally
 from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
@@ -147,8 +148,12 @@ def _advance_scan_by_one_page(store: MessageStore, removals: Removals) -> list[S
     page_end = (number + 1) * ROWS
     # An empty index page may be the start of a long run of unused sequences, so skip to the next message.
     if not stored and page_end < end:
-        following = store.first_at_or_after(page_end)
-        page_end = min([*removals.pages, (end if following is None else following.seq) // ROWS]) * ROWS
+        try:
+            following = store.first_at_or_after(page_end)
+            next_seq = end if following is None else following.seq
+        except UnreadableMessage as error:  # The page that could not be read is the next one with a message.
+            next_seq = error.seq
+        page_end = min([*removals.pages, next_seq // ROWS]) * ROWS
     removals.next = min(page_end, end)
     return stored if page_end < end else [*stored[: bisect_left(stored, end)], end]
 

@@ -18,8 +18,9 @@ from struct import Struct
 from sys import byteorder
 from typing import Final, NamedTuple, final
 
-from refjs.core.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError
+from refjs.core.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import Reader, Writer
+from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.records import OVERHEAD
 from refjs.core.stream.page_encoding import decode_page, encode_page
 from refjs.core.types.message import StoredMessage
@@ -138,7 +139,7 @@ class _Page:
 class MessageIndex:
     """The index of a stream's on-disk messages, by sequence.
 
-    Any method that reads an index page from disk may raise ``LostBodyError``.
+    Any method that reads an index page from disk may raise ``LostBodyError`` or ``Unreadable``.
     """
 
     def __init__(self, body_store: BodyStore) -> None:
@@ -165,7 +166,10 @@ class MessageIndex:
         if page.count == ROWS:
             return True
         at = seq % ROWS * _ROW_SIZE
-        rows = self._load_rows(seq // ROWS, page)
+        try:
+            rows = self._load_rows(seq // ROWS, page)
+        except Unreadable:  # A checkpoint asks this after it has begun a new segment, so it must get an answer.
+            return (page.presence_bitmap() >> seq % ROWS) & 1 == 1
         return at < len(rows) and _read_subject_id(rows, at) != 0
 
     def get(self, seq: Seq) -> IndexRow | None:
@@ -311,7 +315,12 @@ class MessageIndex:
             return []
         if page.count == ROWS:
             return list(range(start, start + ROWS))
-        return [seq for seq, chain in enumerate(_extract_subject_ids(self._load_rows(number, page), 0), start) if chain]
+        try:
+            rows = self._load_rows(number, page)
+        except Unreadable:  # A stream that is being closed must still finish its scans.
+            present = page.presence_bitmap()
+            return [start + at for at in range(ROWS) if (present >> at) & 1]
+        return [seq for seq, chain in enumerate(_extract_subject_ids(rows, 0), start) if chain]
 
     def subject_ids_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
         """Yield the sequence and the numeric subject ID of each indexed message in ``[start, end)``."""
@@ -396,7 +405,7 @@ class MessageIndex:
         self._pages[number].recompute_gaps_and_bounds()
 
     def take_lost_pages(self, *, is_old: bool) -> list[LostPage]:
-        """Read every page, and remove and return the pages whose copies are both unreadable.
+        """Read every page, and remove and return the pages whose copies are both damaged.
 
         ``is_old`` means that an earlier format saved the index. It lacks ``absent``, and 0.3.0 wrote wrong bounds.
         """
@@ -420,7 +429,7 @@ class MessageIndex:
     def _check_twin(self, page: _Page) -> None:
         try:
             self._read_page_copy(page, page.twin)
-        except LostBodyError:
+        except (LostBodyError, Unreadable):
             page.changes += _FEW_CHANGES
 
     def insert_rebuilt_page(self, messages: list[StoredMessage], chains: list[int]) -> None:
@@ -467,7 +476,10 @@ class MessageIndex:
 
     def _load_rows(self, number: int, page: _Page) -> bytearray:
         if not page.is_loaded:
-            page.rows = decode_page(self._read_page(page), _ROW_SIZE)
+            try:
+                page.rows = decode_page(self._read_page(page), _ROW_SIZE)
+            except Unreadable as error:
+                raise UnreadableMessage(str(error), self._body_store, number * ROWS) from error
             page.is_loaded = True
             self._cache_page(number, page)
         return page.rows
@@ -522,16 +534,20 @@ class MessageIndex:
             page.twin = self._body_store.store_body(encoded[at])
 
     def _read_page(self, page: _Page) -> bytes:
+        failure = ""
         try:
             return self._read_page_copy(page, page.location)
-        except LostBodyError:
+        except (LostBodyError, Unreadable) as error:
             # The first copy of the index page is unreadable, so rewrite the page later to restore two copies.
             if not page.twin:
                 raise
+            failure = str(error) if isinstance(error, Unreadable) else ""
             page.changes += 0 if self._is_frozen else _FEW_CHANGES
         try:
             return self._read_page_copy(page, page.twin)
-        except LostBodyError:
+        except LostBodyError as damage:
+            if failure:  # The first copy may be intact.
+                raise Unreadable(failure) from damage
             return self._body_store.merge_damaged_copies(page.location, page.twin)
 
     def _read_page_copy(self, page: _Page, location: int) -> bytes:
@@ -582,6 +598,8 @@ class MessageIndex:
                     page.twin = self._rewrite_page_copy(page.twin, self._read_page(page))
                 except LostBodyError as error:  # The page is rebuilt at the next start.
                     self.damage = str(error)
+                except Unreadable:  # The next checkpoint tries again.
+                    pass
             page.is_saved = True
         self._write_page_table(writer)
 

@@ -17,7 +17,8 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import Final, final
 
-from refjs.core.storage.body_store import BodyStore, LostBodyError
+from refjs.core.storage.body_store import BodyStore, LostBodyError, UnreadableMessage
+from refjs.core.storage.disk import Unreadable
 from refjs.core.stream.gaps import LONG_GAP, SequenceGaps
 from refjs.core.stream.incremental_state import Discarded, Removals, Tally
 from refjs.core.stream.message_index import ROWS, IndexRow, MessageIndex
@@ -345,6 +346,8 @@ class MessageStore(Home):
                 raise
             self.failed_reads += 1
             raise LostMessage(message.seq, str(error)) from error
+        except Unreadable as error:
+            raise UnreadableMessage(f"message {message.seq}: {error}", self.body_store, message.seq) from error
         if len(body) != message.size:  # The record of the message's deletion was lost, but its erasure was not.
             if self.body_store.is_strict:
                 raise LostBodyError(_ERASED)

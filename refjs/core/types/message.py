@@ -81,7 +81,7 @@ class Home(ABC):
 
     @abstractmethod
     def read_body(self, message: StoredMessage) -> bytes:
-        """Read a message's body from disk. Raise ``LostMessage`` if the body cannot be read."""
+        """Read a message's body from disk. Raise ``LostMessage`` if it is damaged, or else ``UnreadableMessage``."""
 
 
 @final
@@ -116,7 +116,7 @@ class StoredMessage:
 
     @property
     def body(self) -> bytes:
-        """The header block followed by the payload. Raises ``LostMessage`` if the body cannot be read from disk."""
+        """The header block followed by the payload. A read from disk can raise the errors of ``Home``."""
         body = self._body
         if isinstance(body, bytes):
             return body
@@ -124,7 +124,10 @@ class StoredMessage:
         return read
 
     def find_loss(self) -> LostMessage | None:
-        """Load the body if necessary. Return the error if the body cannot be read, or None otherwise."""
+        """Load the body if necessary. Return the error if the body is damaged, or None otherwise.
+
+        Raise ``UnreadableMessage`` if the disk fails the read, because the body may then be intact.
+        """
         try:
             _ = self.body
         except LostMessage as error:

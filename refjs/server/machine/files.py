@@ -16,7 +16,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, TypeVar, final
 
-from refjs.core.storage.disk import DiskError, NotAllowed
+from refjs.core.storage.disk import DiskError, NotAllowed, Unreadable
+from refjs.core.storage.store_format import MARKERS
 from refjs.server.machine.space import free_and_total_disk_bytes
 from refjs.server.machine.syncs import (
     DIRECTORY_MODE,
@@ -119,12 +120,13 @@ class FileDisk:
                 self._unsynced.add(name)
             try:
                 written = os.write(descriptor, data)
-            except OSError:
-                written = 0  # The code below retries the failed write and reports any error.
+            except OSError:  # A second attempt could succeed although the error was about earlier data.
+                with convert_os_to_disk_errors("write", self._resolve_path(name)):
+                    raise
             if written == len(data):
                 return
             if written:
-                os.ftruncate(descriptor, os.fstat(descriptor).st_size - written)
+                _roll_back_append(descriptor, self._resolve_path(name), written)
         self._append_with_rollback(name, data)
 
     def _append_with_rollback(self, name: str, data: bytes) -> None:
@@ -148,24 +150,38 @@ class FileDisk:
     def read(self, name: str) -> bytes:
         """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
         path = self._resolve_path(name)
+        self._rewrite_if_fsync_failed(path)
         with convert_os_to_disk_errors("read", path):
             try:
                 return path.read_bytes()
             except FileNotFoundError:
+                self._check_store_present(path)
                 return b""
+
+    def _rewrite_if_fsync_failed(self, path: Path) -> None:
+        if path in self._syncs.to_rewrite:
+            self._syncs.rewrite_file(path)
+
+    def _check_store_present(self, path: Path) -> None:
+        """Raise ``Unreadable`` if ``path`` is missing only because the store's file system is not mounted."""
+        if not (self.root / _LOCK).exists() and not (self.root / MARKERS).exists():
+            raise Unreadable(f"read {path}: the store directory is missing")
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Read up to ``size`` bytes from the file ``name``, starting at offset ``at``."""
         path = self._resolve_path(name)
+        self._rewrite_if_fsync_failed(path)
         with convert_os_to_disk_errors("read", path):
             try:
                 descriptor = self._get_or_open_read_descriptor(name, path)
             except FileNotFoundError:
+                self._check_store_present(path)
                 return b""
-            if POSIX:
-                return os.pread(descriptor, size, at)
-            os.lseek(descriptor, at, os.SEEK_SET)
-            return os.read(descriptor, size)
+            try:
+                return _read_range(descriptor, at, size)
+            except OSError:  # A stale descriptor never recovers, so the next attempt opens the file again.
+                _close_read_descriptor(self._reading.pop(name))
+                raise
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Overwrite the bytes at offset ``at`` of the file ``name`` with ``data``."""
@@ -204,7 +220,7 @@ class FileDisk:
                 os.close(descriptor)
             self._syncs.check()
             temporary.replace(path)
-            self._syncs.sync_path_if_exists(path.parent)
+            self._syncs.sync_written_file(path.parent)
             self._syncs.check()
 
     def link(self, name: str, other: str) -> None:
@@ -257,7 +273,9 @@ class FileDisk:
         def unseen(error: OSError) -> None:
             directory = Path(error.filename)
             concerned = directory == start or f"{directory.relative_to(self.root).as_posix()}/".startswith(prefix)
-            if concerned and not isinstance(error, FileNotFoundError):
+            if isinstance(error, FileNotFoundError):
+                self._check_store_present(directory)
+            elif concerned:
                 raise error
 
         beginning, names = prefix.rpartition("/")[2], list[str]()
@@ -327,10 +345,7 @@ class FileDisk:
         try:
             self.sync_now()
         finally:
-            for descriptor in (*self._appending.values(), *self._reading.values()):
-                os.close(descriptor)
-            self._appending.clear()
-            self._reading.clear()
+            self._close_cached_descriptors()
             self._closer.shutdown()
             os.close(self._lock)
 
@@ -350,7 +365,7 @@ class FileDisk:
         descriptor = self._appending.pop(name, None)
         if descriptor is None:
             if len(self._appending) >= _OPEN_FILES_MAX:
-                os.close(self._appending.pop(next(iter(self._appending))))
+                self._close_append_descriptor(next(iter(self._appending)))
             if not path.exists():
                 self._make_dir_and_mark_unsynced(path.parent)
                 self._unsynced_directories.add(path.parent)
@@ -367,7 +382,7 @@ class FileDisk:
         descriptor = self._reading.pop(name, None)
         if descriptor is None:
             if len(self._reading) >= _OPEN_FILES_MAX:
-                os.close(self._reading.pop(next(iter(self._reading))))
+                _close_read_descriptor(self._reading.pop(next(iter(self._reading))))
             try:
                 descriptor = self._open_descriptor(path, os.O_RDWR)
             except PermissionError as error:
@@ -382,10 +397,17 @@ class FileDisk:
         except OSError as error:
             if error.errno not in _TOO_MANY_OPEN:
                 raise
-        for opened in (self._appending, self._reading):
-            while opened:
-                os.close(opened.popitem()[1])
+        self._close_cached_descriptors()
         return open_file(path, flags)
+
+    def _close_cached_descriptors(self) -> None:
+        for name in list(self._appending):
+            self._close_append_descriptor(name)
+        while self._reading:
+            _close_read_descriptor(self._reading.popitem()[1])
+
+    def _close_append_descriptor(self, name: str) -> None:
+        self._syncs.close_written_file(self._appending.pop(name), self._resolve_path(name))
 
     def _make_dir_and_mark_unsynced(self, directory: Path) -> None:
         """Create a directory if it does not exist. The next fsync makes the new directory entries durable."""
@@ -396,10 +418,10 @@ class FileDisk:
     def _close_descriptors(self, name: str) -> None:
         self._unsynced.discard(name)
         self._syncing.pop(name, None)
-        for opened in (self._appending, self._reading):
-            descriptor = opened.pop(name, None)
-            if descriptor is not None:
-                os.close(descriptor)
+        if name in self._appending:
+            self._close_append_descriptor(name)
+        if name in self._reading:
+            _close_read_descriptor(self._reading.pop(name))
 
     def _lock_store_directory(self) -> int:
         path = self.root / _LOCK
@@ -421,6 +443,34 @@ class FileDisk:
                     raise DiskError(f"store directory {self.root} is in use by another server") from error
                 raise
         return descriptor
+
+
+def _close_read_descriptor(descriptor: int) -> None:
+    with suppress(OSError):  # The descriptor is released anyway, and nothing was written through it.
+        os.close(descriptor)
+
+
+def _roll_back_append(descriptor: int, path: Path, written: int) -> None:
+    """Remove the ``written`` bytes of a short write. A failure must not be reported as one that can be retried."""
+    try:
+        os.ftruncate(descriptor, os.fstat(descriptor).st_size - written)
+    except OSError as error:
+        raise DiskError(f"write {path}: {(error.strerror or '').lower()}") from error
+
+
+def _read_range(descriptor: int, at: int, size: int) -> bytes:
+    """Read ``size`` bytes, or up to the end of the file. A read is also cut short just before a bad sector."""
+    data = b""
+    while len(data) < size:
+        if POSIX:
+            more = os.pread(descriptor, size - len(data), at + len(data))
+        else:
+            os.lseek(descriptor, at + len(data), os.SEEK_SET)
+            more = os.read(descriptor, size - len(data))
+        if not more:
+            break
+        data += more
+    return data
 
 
 def _try_create_hard_link(path: Path, target: Path) -> bool:

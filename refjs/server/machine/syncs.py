@@ -39,8 +39,7 @@ _NO_FULL_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EIN
 _CHUNK: Final = 1 << 20
 _NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _LOOKING: Final = ("read", "list")
-_ABOUT_ONE_FILE: Final = (errno.EIO, errno.EISDIR, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EBADMSG)
-"""The error codes that indicate a problem with one file rather than a lack of file descriptors or memory."""
+_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 _NO_SYNC_OF_DIRECTORIES: Final = (errno.EINVAL, errno.EBADF, errno.ENOTSUP)
 """The error codes returned by network and virtual machine file systems that cannot fsync a directory.
 
@@ -60,12 +59,17 @@ def convert_os_to_disk_errors(verb: str, path: Path) -> Iterator[None]:
 
 
 def _disk_error_class_for(verb: str, error: OSError) -> type[DiskError]:
-    """Return the ``DiskError`` subclass that says whether an ``OSError`` affects one file or the whole store."""
+    """Return the ``DiskError`` subclass that says how the store treats an ``OSError``.
+
+    A failed read has changed nothing, so it can be repeated whatever its cause. A write is repeated only if it lacked
+    space. Any other error of a write can be the kernel's only report that earlier data did not reach the disk.
+    """
     if isinstance(error, PermissionError):
         return NotAllowed
-    if error.errno in _NO_SPACE and verb != "sync":  # A failed fsync may have lost data, and cannot be retried.
-        return DiskFull
-    return Unreadable if verb in _LOOKING and error.errno in _ABOUT_ONE_FILE else DiskError
+    if verb in _LOOKING:
+        return Unreadable
+    # A failed fsync may have lost data, and cannot be retried.
+    return DiskFull if error.errno in _NO_SPACE and verb != "sync" else DiskError
 
 
 def sync_descriptor(descriptor: int) -> None:
@@ -118,7 +122,9 @@ def copy_file_atomically(path: Path, target: Path) -> None:
     with temp_file_for_replacement(target) as temporary:
         copy = open_file(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
         try:
-            with path.open("rb") as file:
+            with convert_os_to_disk_errors("read", path):
+                file = path.open("rb")
+            with file:
                 while data := _read_chunk(file):
                     write_all(copy, data)
             sync_descriptor(copy)
@@ -144,7 +150,32 @@ class StoreSyncs:
         self.failure = ""
         self._lock = Lock()
         self._are_remains_durable = False
-        _rewrite_failed_fsync_files(root)
+        self._skipped: list[Path] = []
+        """The existing files that could not be opened for their first fsync. Each batch of fsyncs tries them again."""
+        self.to_rewrite = _list_failed_fsync_files(root)
+        """The files whose fsync has failed, and which could not be read since. They must not be used yet."""
+        for path in list(self.to_rewrite):
+            with suppress(NotAllowed, Unreadable):  # The error is reported when the store reads the file.
+                self.rewrite_file(path)
+        self._remove_note_if_done()
+
+    def rewrite_file(self, path: Path) -> None:
+        """Rewrite a file of ``to_rewrite``, so that its contents really reach the disk. May raise ``Unreadable``.
+
+        The contents are read from the page cache, or from the disk if the pages have been evicted.
+        """
+        with convert_os_to_disk_errors("read", path):
+            exists = path.exists()
+        if exists:
+            with convert_os_to_disk_errors("sync", path):
+                _replace_with_fsynced_copy(path)
+        self.to_rewrite.remove(path)
+        self._remove_note_if_done()
+
+    def _remove_note_if_done(self) -> None:
+        if not self.to_rewrite and not self.failure:
+            with convert_os_to_disk_errors("remove", self.root / UNSYNCED):
+                (self.root / UNSYNCED).unlink(missing_ok=True)
 
     def check(self) -> None:
         """Raise ``DiskError`` if any fsync of this store has ever failed."""
@@ -170,20 +201,22 @@ class StoreSyncs:
 
         The store's parent directories are fsynced too, because this process or a killed one may have created them.
 
-        No batch of fsyncs finishes until all existing files have been fsynced. An unreadable file is skipped, and its
-        error is reported when the store later reads the file. Raise ``DiskError`` if the process cannot open files at
-        all.
+        No batch of fsyncs finishes until all existing files have been fsynced. A file that cannot be opened is left to
+        the next batch. Raise ``DiskError`` if the process cannot open files at all.
         """
         with self._lock:
-            if self._are_remains_durable:
+            if self._are_remains_durable and not self._skipped:
                 return
             with convert_os_to_disk_errors("sync", self.root):
-                for directory, _, files in os.walk(self.root):
-                    for path in (Path(directory), *(Path(directory) / file for file in files)):
-                        self.sync_path_if_exists(path)
-                for parent in _same_device_parents(self.root):
-                    self.sync_path_if_exists(parent)
+                paths = self._skipped if self._are_remains_durable else self._list_existing_paths()
+                self._skipped = [path for path in paths if not self._try_sync_path(path)]
             self._are_remains_durable = True
+
+    def _list_existing_paths(self) -> list[Path]:
+        paths: list[Path] = []
+        for directory, _, files in os.walk(self.root):
+            paths += [Path(directory), *(Path(directory) / file for file in files)]
+        return paths + _same_device_parents(self.root)
 
     def sync_written_file(self, path: Path) -> None:
         """Fsync a file that this process has written. Raise ``DiskError`` if the file can no longer be opened."""
@@ -197,22 +230,31 @@ class StoreSyncs:
         try:
             self.fsync_file(descriptor, path)
         finally:
-            os.close(descriptor)
+            self.close_written_file(descriptor, path)
 
-    def sync_path_if_exists(self, path: Path) -> None:
-        """Fsync a file or directory if it exists and can be opened."""
+    def close_written_file(self, descriptor: int, path: Path) -> None:
+        """Close a file. A network file system can report a failed writeback here, which counts as a failed fsync."""
+        try:
+            os.close(descriptor)
+        except OSError as error:
+            self.failure = self.failure or f"close {path}: {os.strerror(error.errno or 0).lower()}"
+            self._record_failed_sync(path)
+
+    def _try_sync_path(self, path: Path) -> bool:
+        """Fsync a file or directory that the store may use. Return False if it cannot be opened at present."""
         try:
             descriptor = _open_for_sync(path)
-        except FileNotFoundError:
-            return  # The file was deleted after its fsync was requested.
+        except (FileNotFoundError, PermissionError):
+            return True
         except OSError as error:
-            if isinstance(error, PermissionError) or error.errno in _ABOUT_ONE_FILE:
-                return
-            raise
+            if error.errno in _OUT_OF_RESOURCES:
+                raise
+            return False
         try:
             self.fsync_file(descriptor, path)
         finally:
             os.close(descriptor)
+        return True
 
     def _record_failed_sync(self, path: Path) -> None:
         """Record a file whose fsync failed, so that the next server process rewrites the file.
@@ -265,8 +307,8 @@ class PendingSync:
                 for descriptor, path in self._descriptors:
                     self._syncs.fsync_file(descriptor, path)
             finally:
-                for descriptor, _ in self._descriptors:
-                    os.close(descriptor)
+                for descriptor, path in self._descriptors:
+                    self._syncs.close_written_file(descriptor, path)
             self._syncs.sync_existing_files()  # This needs the descriptors that were just closed.
             for path in self._later:
                 self._syncs.sync_written_file(path)
@@ -282,35 +324,26 @@ class PendingSync:
 # -- recovery after a failed fsync ---------------------------------------------------------------------------------
 
 
-def _rewrite_failed_fsync_files(root: Path) -> None:
-    """Rewrite the files whose fsync failed, so that their contents really reach the disk.
-
-    Each file's contents are read from the page cache, or from the disk if the pages have been evicted.
-    """
-    note = root / UNSYNCED
-    try:
-        names = note.read_bytes().split(b"\0")
-    except FileNotFoundError:
-        return
-    with convert_os_to_disk_errors("sync", root):
+def _list_failed_fsync_files(root: Path) -> list[Path]:
+    """Return the files whose fsync failed in an earlier process."""
+    note, found = root / UNSYNCED, dict[Path, None]()
+    with convert_os_to_disk_errors("read", note):
+        try:
+            names = note.read_bytes().split(b"\0")
+        except FileNotFoundError:
+            return []
         for name in sorted(set(names[:-1])):
             path = root / os.fsdecode(name)
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
             for each in paths:  # If a directory's fsync failed, rewrite its files to recreate the directory entries.
                 if each.is_file() and each != note:
-                    _replace_with_fsynced_copy(each)
-        note.unlink()
+                    found[each] = None
+    return list(found)
 
 
 def _replace_with_fsynced_copy(path: Path) -> None:
-    """Replace ``path`` with an fsynced copy of itself.
-
-    An unreadable file is left unchanged, and its error is reported when the store later reads the file.
-    """
-    try:
-        copy_file_atomically(path, path)
-    except Unreadable:
-        return
+    """Replace ``path`` with an fsynced copy of itself. Raise ``Unreadable`` if it cannot be read."""
+    copy_file_atomically(path, path)
     if not POSIX:
         return
     directory = _open_for_sync(path.parent)

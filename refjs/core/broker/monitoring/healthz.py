@@ -181,11 +181,28 @@ def _check_jetstream(source: PageSource, jetstream: JetStream, options: HealthzO
     if disk.is_full:
         return [Health(_UNAVAILABLE, "JetStream refuses new messages because the disk is full", "JETSTREAM")]
     if is_standalone:
-        return _check_standalone_streams(jetstream, options) or _check_named_assets_exist(source, jetstream, options)
+        return (
+            _check_reads(jetstream, options)
+            or _check_standalone_streams(jetstream, options)
+            or _check_named_assets_exist(source, jetstream, options)
+        )
     faults = _check_meta_group_current(source)
     if faults or options.meta_only:
         return faults
-    return _check_named_assets_exist(source, jetstream, options) or _check_replicas(source, jetstream, options)
+    return (
+        _check_reads(jetstream, options)
+        or _check_named_assets_exist(source, jetstream, options)
+        or _check_replicas(source, jetstream, options)
+    )
+
+
+def _check_reads(jetstream: JetStream, options: HealthzOptions) -> list[Health]:
+    """Check that none of the selected streams waits for a read that the disk has failed."""
+    return [
+        _build_stream_health_error(assignment, f"cannot be read, and waits for the disk: {reason}")
+        for assignment, reason in jetstream.read_retries.list_failures()
+        if options.includes_stream(assignment)
+    ]
 
 
 def _check_named_assets_exist(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:

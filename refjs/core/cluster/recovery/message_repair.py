@@ -21,11 +21,12 @@ from refjs.core.cluster.replica_work import Topic
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
 from refjs.core.replica.damaged_state import format_ranges
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.storage.log_segments import IN_ENTRY
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.entries import MessageLost
+from refjs.core.stream.store import MessageStore
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 
@@ -36,7 +37,10 @@ _PATIENCE: Final[Nanos] = SECOND
 
 
 def read_body_or_repair(logs: ClusterLogs, group: Group, host: StreamHost, seq: Seq) -> bytes | None:
-    """Return the body of a message of this replica, or None. If the body is unreadable, its repair begins."""
+    """Return the body of a message of this replica, or None. If the body is damaged, its repair begins.
+
+    Raise ``UnreadableMessage`` if the disk fails the read, because this replica may then still have the message.
+    """
     try:
         message = (host.replica.stream.store if group.work.remains is None else group.work.remains).get(seq)
     except LostBodyError as error:
@@ -44,7 +48,7 @@ def read_body_or_repair(logs: ClusterLogs, group: Group, host: StreamHost, seq: 
         return None
     loss = None if message is None else message.find_loss()
     if loss is not None:
-        logs.start_segment_repair(group, host.replica, loss)
+        logs.start_segment_repair(group, host.replica, loss.seq)
     return None if message is None or loss is not None else message.body
 
 
@@ -57,11 +61,12 @@ def continue_repair(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
     if segment and not work.damaged_segments[segment]:
         work.damaged_segments[segment], work.ask_at = True, 0
         seqs = compaction.seqs_in_segment(store, segment)
-        work.unreadable |= {seq: set() for seq in seqs if store.get_existing_message(seq).find_loss() is not None}
+        work.unreadable |= {seq: set() for seq in seqs if not _is_readable(store, seq)}
     if not work.unreadable:
         work.unreadable = {seq: set() for seq in islice(store.pages.missing, _ASKED_MAX)}
     asked = list(islice(work.unreadable, _ASKED_MAX))
-    removed = [seq for seq in asked if seq not in store]
+    # The disk may read a message again that it had failed to read.
+    removed = [seq for seq in asked if seq not in store or (logs.now >= work.ask_at and _is_readable(store, seq))]
     for seq in removed:
         del work.unreadable[seq]
     if removed:
@@ -72,6 +77,23 @@ def continue_repair(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
         _request_bodies_if_due(logs, group, asked)
     else:
         _evacuate_damaged_segment(group, host, segment)
+
+
+def _is_readable(store: MessageStore, seq: Seq) -> bool:
+    message = store.get_existing_message(seq)
+    try:
+        return message.location != 0 and message.find_loss() is None
+    except UnreadableMessage:
+        return False
+
+
+def _is_damaged(store: MessageStore, seq: Seq) -> bool:
+    """Return whether this replica has no body for a message, or has read one that fails its checksum."""
+    message = store.get_existing_message(seq)
+    try:
+        return message.location == 0 or message.find_loss() is not None
+    except UnreadableMessage:
+        return False
 
 
 def _request_bodies_if_due(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
@@ -100,7 +122,11 @@ def answer_body_request(logs: ClusterLogs, group: Group, host: StreamHost, note:
     """Answer another replica's request for messages."""
     found, lacking, size = dict[Seq, bytes](), list[Seq](), 0
     for seq in Reader(note.body).u64s():
-        body = read_body_or_repair(logs, group, host, seq)
+        try:
+            body = read_body_or_repair(logs, group, host, seq)
+        except UnreadableMessage as error:  # To say that the message is lacking would let the leader remove it.
+            host.engine.hooks.await_message(error)
+            continue
         if body is not None:
             found[seq], size = body, size + len(body)
         # A replica that is behind or broken may still get the message from its log or from a snapshot.
@@ -138,7 +164,9 @@ def store_received_bodies(logs: ClusterLogs, group: Group, host: StreamHost, not
     lacking = [seq for seq in lacking if seq in work.unreadable and seq in store]
     for seq in lacking:
         work.unreadable[seq].add(note.sender)
-    lost = [seq for seq in lacking if work.unreadable[seq].issuperset(group.other_members())]
+    lost = [
+        seq for seq in lacking if work.unreadable[seq].issuperset(group.other_members()) and _is_damaged(store, seq)
+    ]
     if lost and host.leading:
         text = f"no replica can read the messages {format_ranges(sorted(lost))}, so they are lost"
         logs.queue_group_log_line(group, Level.ERROR, text)

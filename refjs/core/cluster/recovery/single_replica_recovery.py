@@ -53,7 +53,7 @@ class SingleReplicaRecovery:
                 try:
                     self._recover_stream(group, jetstream, now)
                 except DiskError as error:
-                    self._logs.fault = str(error)
+                    self._logs.report_disk_error(group, error)
                     group.schedule_processing()
 
     def _recover_stream(self, group: Group, jetstream: JetStream, now: Nanos) -> None:

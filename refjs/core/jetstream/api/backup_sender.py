@@ -8,6 +8,7 @@ from refjs.core.account.subscription import Subscription
 from refjs.core.api_json.backup import SnapshotRequest
 from refjs.core.engine.engine import Engine, Worker
 from refjs.core.engine.timers import Timer
+from refjs.core.jetstream.api.read_retries import RETRY_INTERVAL
 from refjs.core.jetstream.backups.backup_content import BackupWriter
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.streams.stream_host import StreamHost
@@ -125,7 +126,7 @@ class BackupSender(Worker):
             left -= self._chunk
             self._send_message(self._prefix + b"%d" % self._sent, bytes(self._buffer[: self._chunk]))
             del self._buffer[: self._chunk]
-        wait = _FLOW_WAIT if self._slots == 0 else 1
+        wait = _FLOW_WAIT if self._slots == 0 else 1 if self._content.read_error is None else RETRY_INTERVAL
         self._engine.timers.set(self._timer, self._engine.now + wait)
 
     def _read_backup_into_buffer(self) -> None:
@@ -137,6 +138,9 @@ class BackupSender(Worker):
             while self._content.losses:
                 self._lose(self._content.losses.pop())
             self._buffer += piece
+            if self._content.read_error is not None:
+                self._engine.hooks.await_message(self._content.read_error)
+                return
             self._read_all = not piece
 
     def _send_final_chunk_and_close(self) -> None:

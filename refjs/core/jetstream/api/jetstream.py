@@ -19,6 +19,7 @@ from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.api.api_queue import ApiQueue
 from refjs.core.jetstream.api.api_service import ApiService
 from refjs.core.jetstream.api.metadata_log import Done, MetadataCompaction
+from refjs.core.jetstream.api.read_retries import ReadRetries
 from refjs.core.jetstream.api.request_owner import is_empty_move_target
 from refjs.core.jetstream.api_level import unsupported_level_error
 from refjs.core.replica.metadata_entries import (
@@ -30,6 +31,7 @@ from refjs.core.replica.metadata_entries import (
     read_assignments,
     write_assignments,
 )
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.disk import DiskError
 from refjs.core.storage.log import Log
 from refjs.core.subject.interest import Interest
@@ -63,6 +65,7 @@ class JetStream(AccountWatcher):
         """The local replicas of streams whose account has JetStream disabled, by group name."""
         self._services: dict[str, ApiService] = {}
         self._groups: dict[str, StreamHost] = {}
+        self.read_retries = ReadRetries(engine, self._groups, self._serve_after_log_replaced)
         self._waiting: dict[int, Done] = {}
         self.queue = ApiQueue(engine)
         self.ended = False
@@ -449,16 +452,32 @@ class JetStream(AccountWatcher):
             self._engine.logs.follow(assignment)
         streams.add_local_replica(host)
         self._groups[assignment.group] = host
+        self._serve_or_mark_offline(streams, host, config)
+
+    def _serve_after_log_replaced(self, host: StreamHost) -> None:
+        """Follow up after a stream has been closed because of a read error, or has been opened again."""
+        streams = self.streams[host.account.name]
+        streams.offline.pop(host.name, None)
+        self._serve_or_mark_offline(streams, host, streams.configs[host.name])
+        streams.request_order.release_all_requests()  # The response that they wait for may never be sent.
+
+    def _serve_or_mark_offline(self, streams: AccountStreams, host: StreamHost, config: StreamConfig) -> None:
+        self.read_retries.reopen_later_if_unreadable(host)
         reason = self._unsupported_stream_reason(streams, config, host)
         if host.log.fault:
-            if len(assignment.replica_servers()) <= 1:  # A replicated stream is still served by its other replicas.
+            if (
+                len(host.assignment.replica_servers()) <= 1
+            ):  # A replicated stream is still served by its other replicas.
                 streams.offline[config.name] = host.log.fault
         elif reason:
             streams.offline[config.name] = reason
             text = f"Detected unsupported stream '{streams.account.name} > {config.name}': {reason}"
             self._engine.log(Level.WARN, text)
         else:
-            host.process_log_changes()
+            try:
+                host.process_log_changes()
+            except UnreadableMessage as error:  # The remaining metadata entries must still be applied.
+                self.read_retries.close_stream(host.assignment.group, str(error))
 
     def _unsupported_stream_reason(self, streams: AccountStreams, config: StreamConfig, host: StreamHost) -> str:
         """Return why the emulated nats-server version cannot serve a stream or its consumers, or an empty string."""
@@ -525,7 +544,10 @@ class JetStream(AccountWatcher):
             self._open_replica_if_needed(streams, assignment, config)
         elif self._engine.logs.keeps(assignment, host.replica.revision):
             self._engine.logs.follow(assignment)
-            host.apply_assignment(assignment, reply, kind)
+            try:
+                host.apply_assignment(assignment, reply, kind)
+            except UnreadableMessage as error:  # The remaining metadata entries must still be applied.
+                self.read_retries.close_stream(assignment.group, str(error))
         else:
             host.assignment = assignment
             self._remove_moved_replica(streams, host)

@@ -44,6 +44,11 @@ class RequestOrder:
         self._waiting[message.origin].append(ask)
         return True
 
+    def release_all_requests(self) -> None:
+        """Process the queued API requests of every client."""
+        for client in list(self._waiting):
+            self.process_queued_requests(client)
+
     def process_queued_requests(self, client: Client | None) -> None:
         """Process a client's queued API requests in order, stopping at a request whose response takes several steps."""
         waiting = self._waiting.pop(client, None)

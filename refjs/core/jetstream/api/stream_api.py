@@ -33,6 +33,7 @@ from refjs.core.jetstream.streams.incremental import purge_stream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
 from refjs.core.replica.outcomes import GroupOutcome
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream import config as rules
 from refjs.core.stream.entries import DeleteMessage, Purge, Refused, Removed
 from refjs.core.stream.incremental import MissingSeqs
@@ -348,8 +349,13 @@ class StreamApi:
         if host is None:
             return
         last_of, next_of = asked.last_by_subj.encode(), asked.next_by_subj.encode()
-        message = select(host.replica.stream.store, asked.seq, last_of, next_of, asked.start_time)
-        loss = None if message is None else message.find_loss()
+        try:
+            message = select(host.replica.stream.store, asked.seq, last_of, next_of, asked.start_time)
+            loss = None if message is None else message.find_loss()
+        except UnreadableMessage as error:
+            self._engine.hooks.await_message(error)
+            request.reply_with_error(table.STREAM_STORE_FAILED.filled("the disk cannot read the message"))
+            return
         if message is None:
             request.reply_with_error(table.NO_MESSAGE_FOUND)
         elif loss is not None:
@@ -374,6 +380,16 @@ class StreamApi:
                 table.STREAM_MSG_DELETE_FAILED.filled("no space left to erase a compressed message")
             )
             return
+        try:
+            message = host.replica.stream.store.get(asked.seq)
+            if message is not None and not asked.no_erase:
+                message.find_loss()
+        except UnreadableMessage as error:  # Applying the deletion would fail, and close the stream.
+            self._engine.hooks.await_message(error)
+            request.reply_with_error(table.STREAM_MSG_DELETE_FAILED.filled("the disk cannot read the message"))
+            return
+        except LostBodyError:  # Applying the deletion reports the damaged index.
+            pass
 
         def answer(outcome: GroupOutcome) -> None:
             config = host.replica.stream.config

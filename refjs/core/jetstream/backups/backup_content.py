@@ -23,6 +23,7 @@ from refjs.core.replica.entries import RestorePart
 from refjs.core.replica.replica import Replica
 from refjs.core.storage import archive, s2
 from refjs.core.storage.archive import ArchiveReader, ArchiveRecord
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.codec import CorruptData, Writer
 from refjs.core.storage.s2 import S2Reader
 from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED
@@ -70,21 +71,27 @@ class BackupWriter:
         """
         self.losses: list[LostMessage] = []
         """The messages that were omitted from the backup because they could not be read from disk."""
+        self.read_error: UnreadableMessage | None = None
+        """The failed read at which the last piece ended early. The next piece continues at the same message."""
 
     def encode_next_chunk(self) -> bytes:
         """Return the next piece of the backup, or empty bytes after the last piece."""
         if self._ended:
             return b""
         pieces, size = self._pending, 0
-        self._pending = []
+        self._pending, self.read_error = [], None
         while size < self.piece:
-            message = self._store.first_at_or_after(self._next)
+            try:
+                message = self._store.first_at_or_after(self._next)
+                loss = None if message is None or message.seq > self._last else message.find_loss()
+            except UnreadableMessage as error:
+                self.read_error = error
+                break
             if message is None or message.seq > self._last:
                 pieces.append(archive.END)
                 self._ended = True
                 break
             self._next = message.seq + 1
-            loss = message.find_loss()
             if loss is not None:
                 self.losses.append(loss)
                 continue

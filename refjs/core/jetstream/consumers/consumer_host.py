@@ -468,6 +468,9 @@ class ConsumerHost(Worker):
         Messages are sent to clients only after the entry commits.
         """
         order = decision.order
+        if order.read_error is not None:
+            self._changes.retry = True
+            self.engine.hooks.await_message(order.read_error)
         for loss in order.losses:
             self.group.remove_unreadable_message(loss)
         self.service.scanned = max(self.service.scanned, order.scanned)

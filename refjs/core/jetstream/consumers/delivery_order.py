@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.core.consumer.consumer import Consumer
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.search import next_matching_message
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import AckPolicy
@@ -96,6 +97,9 @@ class DeliveryOrder:
         The leader removes unreadable messages from the stream before it delivers the readable messages.
         """
         self._awaits_repair = False
+        self.read_error: UnreadableMessage | None = None
+        """The failed read at which the cursor has stopped."""
+        self._new_before_read = 0
         self.scanned: Seq = 0
         """The stream sequence up to which the search for new matching messages has progressed."""
         self.exhausted: list[Seq] = []
@@ -105,7 +109,16 @@ class DeliveryOrder:
         """Return the next deliverable message without advancing the cursor, or None if there is none."""
         if self.paused or self._awaits_repair:
             return None
+        try:
+            return self._candidate or self._find_candidate()
+        except UnreadableMessage as error:
+            self.read_error, self._awaits_repair = error, True
+            self._new = self._new_before_read
+            return None
+
+    def _find_candidate(self) -> StoredMessage | None:
         while self._candidate is None:
+            self._new_before_read = self._new
             message = self._pop_next_redelivery()
             self._is_new = message is None
             if message is None:
@@ -133,7 +146,8 @@ class DeliveryOrder:
         is eligible for it.
         """
         makes_room = bool(self.exhausted) and not self.unserved_redelivery_seq()
-        return makes_room or (self._pace is not None and self._pace.next_at is not None)
+        is_paced = self._pace is not None and self._pace.next_at is not None
+        return makes_room or is_paced or self.read_error is not None
 
     def is_at_max_ack_pending(self) -> bool:
         """Return whether ``max_ack_pending`` blocks the delivery of new messages (CON-DLV-007)."""

@@ -12,6 +12,7 @@ from refjs.core.api_json.delivery_requests import DirectGetRequest, decode_direc
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.search import count_messages_for_get, first_seq_since_time, next_message_for_get, select
 from refjs.core.stream.stream import Stream
 from refjs.core.types.message import LostMessage, Message, StoredMessage
@@ -82,19 +83,30 @@ class DirectGet:
                 self._answer_batch_or_multi_last(reply, request)
         else:
             last_of, next_of = _encode_subject(request.last_by_subj), _encode_subject(request.next_by_subj)
-            message = select(self._stream.store, request.seq, last_of, next_of, request.start_time)
-            if message is None:
-                self._send_status(reply, b"404 Message Not Found", [])
-            elif self._report_if_message_lost(message):
-                self._send_status(reply, b"500 Message Lost", [])
-            else:
-                self._send_message(reply, message, request, [])
+            try:
+                message = select(self._stream.store, request.seq, last_of, next_of, request.start_time)
+                if message is None:
+                    self._send_status(reply, b"404 Message Not Found", [])
+                elif self._report_if_message_lost(message):
+                    self._send_status(reply, b"500 Message Lost", [])
+                else:
+                    self._send_message(reply, message, request, [])
+            except UnreadableMessage as error:
+                self._report_read_error(reply, error)
 
     def _answer_batch_or_multi_last(self, reply: Subject, request: DirectGetRequest) -> None:
-        if request.multi_last:
-            self._answer_multi_last(reply, request)
-        else:
-            self._answer_batch(reply, request)
+        try:
+            if request.multi_last:
+                self._answer_multi_last(reply, request)
+            else:
+                self._answer_batch(reply, request)
+        except UnreadableMessage as error:
+            self._report_read_error(reply, error)
+
+    def _report_read_error(self, reply: Subject, error: UnreadableMessage) -> None:
+        """End a response with an error, so that the client does not take the message for a deleted one."""
+        self._engine.hooks.await_message(error)
+        self._send_status(reply, b"500 Message Unreadable", [])
 
     def _serve_queued_requests(self, now: Nanos) -> None:
         """Serve queued direct get requests until the byte limit for one event loop turn is reached.

@@ -14,7 +14,7 @@ from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.disk_space import has_disk_space
 from refjs.core.jetstream.streams.schedule_endings import choose_schedule_ending_rules
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream.cron import Offset
 from refjs.core.stream.entries import Fire
 from refjs.core.stream.schedules import (
@@ -69,7 +69,10 @@ class Scheduler:
         self._stream = stream
         self._due = []
         for seq in stream.schedules.fired:
-            self._add_schedule(stream.store.get_existing_message(seq))
+            try:
+                self._add_schedule(stream.store.get_existing_message(seq))
+            except UnreadableMessage as error:  # The schedules are loaded again after the next retry.
+                self._engine.hooks.await_message(error)
         heapify(self._due)
         self._set_timer()
 
@@ -138,11 +141,16 @@ class Scheduler:
                 break  # The timer tries again, and the schedule fires after there is room.
             _, seq = heappop(self._due)
             if seq in stream.schedules.fired and not stream.config.sealed:  # STR-SCH-005
-                self._fire_schedule(stream.store, stream.store.get_existing_message(seq))
+                self._fire_schedule(stream.store, seq)
         self._set_timer()
 
-    def _fire_schedule(self, store: MessageStore, schedule: StoredMessage) -> None:
-        loss = find_loss(store, schedule)
+    def _fire_schedule(self, store: MessageStore, seq: Seq) -> None:
+        try:
+            schedule = store.get_existing_message(seq)
+            loss = find_loss(store, schedule)
+        except UnreadableMessage as error:  # The schedules are loaded again after the next retry.
+            self._engine.hooks.await_message(error)
+            return
         if loss is not None:
             self._lose(loss)
             # A schedule can republish the last message of a source subject. If that message is unreadable, the schedule

@@ -12,6 +12,7 @@ from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.consumer.entries import Reconfigure, Reset
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import apply_entry_and_notify
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
 from refjs.core.engine.router import Router
@@ -67,7 +68,8 @@ from refjs.core.replica.outcomes import (
     is_rollup,
     list_rollup_purges,
 )
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.replica.replica import Replica
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.log import Log
 from refjs.core.stream import copying, counter
 from refjs.core.stream.copied import Copied, PassOver
@@ -145,12 +147,31 @@ class StreamHost(SweptStream):
         self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
         self._pending_answers.queue_create_response(assignment.reply)
         self.log: Log[GroupEntry]
-        self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
-        engine.free_discarded_messages(self.replica.stream.store.discarded)  # The replay may have purged the stream.
-        self._forgotten = [
-            each.name for each in self.replica.consumers.values() if each.config.mem_storage or each.config.direct
-        ]
+        self.replica: Replica
+        self._forgotten: list[str] = []
         """The consumers that do not survive a server restart and must now be deleted (CON-CFG-024, CON-CFG-029)."""
+        self._was_open = False
+        self.open_log(config)
+
+    def open_log(self, config: StreamConfig) -> None:
+        """Recover the replica from its files, or create it. If that fails, ``log.fault`` is set."""
+        self.log, self.replica = self.engine.logs.open_group(self.assignment, config, self.engine.profile)
+        self.engine.free_discarded_messages(self.replica.stream.store.discarded)  # The replay may have purged it.
+        if not self._was_open:
+            consumers, self._was_open = self.replica.consumers.values(), not self.log.fault
+            self._forgotten = [each.name for each in consumers if each.config.mem_storage or each.config.direct]
+
+    def close_log(self, read_error: str) -> None:
+        """Discard the replica in memory, which a read error may have left half changed. May raise ``DiskError``."""
+        # A secure delete is answered before its message is erased, and the erasure may be what has failed.
+        self.engine.router.discard_api_responses(self.account, b"stream_msg_delete_response")
+        self.engine.logs.close_group(self.assignment)
+        stream, self.log = self.replica.stream, build_unreadable_log(read_error)
+        self.stop_serving()
+        self._acks.forget()
+        self.replica = Replica(stream.config, stream.created, self.engine.profile)
+        stream.free_memory()
+        self.engine.free_discarded_messages(stream.store.discarded)
 
     # -- leadership ---------------------------------------------------------------------------------------------
 
@@ -373,15 +394,22 @@ class StreamHost(SweptStream):
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
             self._refuse_publish(reply, refused)
-        elif config.allow_msg_counter and (loss := self._find_lost_total(subject)) is not None:
-            self.remove_unreadable_message(loss)
-            self._refuse_publish(reply, table.MESSAGE_COUNTER_BROKEN)
+        elif config.allow_msg_counter and (unread := self._check_total_readable(subject)) is not None:
+            self._refuse_publish(reply, unread)
         else:
             self._propose_messages(message, [reply])
 
-    def _find_lost_total(self, subject: Subject) -> LostMessage | None:
-        total = self.replica.stream.last_message_on_subject(subject)
-        return None if total is None else total.find_loss()
+    def _check_total_readable(self, subject: Subject) -> ApiError | None:
+        try:
+            total = self.replica.stream.last_message_on_subject(subject)
+            loss = None if total is None else total.find_loss()
+        except UnreadableMessage as error:
+            self.engine.hooks.await_message(error)
+            return table.STREAM_STORE_FAILED.filled("the disk cannot read the counter")
+        if loss is None:
+            return None
+        self.remove_unreadable_message(loss)
+        return table.MESSAGE_COUNTER_BROKEN
 
     def _can_fast_batch_report_error(self, error: ApiError) -> bool:
         """Return whether a fast batch reports ``error`` itself (STR-FST-011).
