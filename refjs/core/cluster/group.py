@@ -21,7 +21,7 @@ from refjs.core.raft.node import Raft
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.locations import has_messages
 from refjs.core.replica.replica import Replica
-from refjs.core.storage.disk import DiskError
+from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Nanos, Seq, ServerId
@@ -239,7 +239,10 @@ class Group:
 
     def learn_commit_from_journal(self) -> None:
         """Advance the commit index to the last entry that the sequence journal records as applied."""
-        facts = self.stream_body_store.read_journal()
+        try:
+            facts = self.stream_body_store.read_journal()
+        except Unreadable:  # The next leader sends the commit index.
+            return
         # Damage can have shortened the log, and the journal omits the empty entry with which each term begins.
         if index := max([each for each in facts if each <= self.raft.last_index], default=0):
             self.raft.learn_commit(index, facts[index].term)

@@ -13,6 +13,7 @@ the log and the body store are rewritten.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, final
 
 from refjs.core.cluster.stray_entries import find_messages_to_move
@@ -29,7 +30,7 @@ from refjs.core.replica.stream_bodies import StreamBodies, describe_recovered_me
 from refjs.core.storage.body_store import BodyStore, Survivor
 from refjs.core.storage.cipher import Cipher, Keyring
 from refjs.core.storage.codec import Reader, Writer
-from refjs.core.storage.disk import Disk, DiskError
+from refjs.core.storage.disk import Disk, DiskError, Unreadable
 from refjs.core.storage.encrypted_log import EncryptedFile
 from refjs.core.storage.headroom import HeadroomDisk
 from refjs.core.storage.log_segments import entry_location
@@ -280,8 +281,9 @@ class GroupBodies(BodyStore):
     def finish_index_snapshot(self) -> None:
         """Finish ``save_index_snapshot`` after the snapshot has replaced the Raft log file."""
         self.segments.truncate_to_checkpoint(self._completed, is_complete=True)
-        self._remove_old_checkpoints()
-        self._prune_journal()
+        with suppress(Unreadable):  # The next snapshot deletes these files.
+            self._remove_old_checkpoints()
+            self._prune_journal()
 
     def _remove_old_checkpoints(self) -> None:
         # The former checkpoint is kept, so that the former log file can still repair the new one.

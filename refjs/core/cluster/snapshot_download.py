@@ -7,7 +7,6 @@ as its data. To Raft, this is a message that the network has delayed, so none of
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -24,7 +23,6 @@ from refjs.core.raft.messages import InstallSnapshot, Snapshot
 from refjs.core.replica.snapshot_parts import Position, SnapshotBuilder, SnapshotSource
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.codec import CorruptData, Reader, Writer
-from refjs.core.storage.disk import Unreadable
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos, Seq
@@ -116,8 +114,7 @@ def start_or_retry_download(logs: ClusterLogs, group: Group, host: StreamHost) -
         return
     if work.download is None and not raft.lags():
         # After a restart, the log may have committed entries that are not applied yet. They need not be fetched again.
-        with suppress(Unreadable):
-            group.learn_commit_from_journal()
+        group.learn_commit_from_journal()
     if raft.lags():
         work.is_due = True
         return

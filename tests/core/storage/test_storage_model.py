@@ -23,7 +23,7 @@ from refjs.core.stream.message_index import MessageIndex
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
 from tests.core.storage.model.play import play
-from tests.core.storage.model.schedule import Case, draw_schedule
+from tests.core.storage.model.schedule import READ_OUTAGE, Case, draw_schedule
 from tests.search.storage import FIXED
 
 pytestmark = pytest.mark.long  # The traces patch the core's constants, which a compiled core does not allow.
@@ -78,6 +78,14 @@ def test_damaged_counter_total_loses_no_other_message(seed: int) -> None:
     """An increment depends on the previous message of its subject. Few of the other traces have such a dependency."""
     trace = random_trace(0, seed, {**FIXED, **_COUNTERS})
     play(trace, draw_schedule(trace, seed, only=("damage", "restart"), always=("any_settings", "damage_everywhere")))
+
+
+@pytest.mark.req("STR-SEQ-004", "CLU-REC-006")
+@pytest.mark.parametrize("seed", range(8))
+def test_read_outages_lose_no_message(seed: int) -> None:
+    """The seeds cover a standalone server, one replica and three."""
+    trace = random_trace(0, seed, FIXED)
+    play(trace, draw_schedule(trace, seed, always=(READ_OUTAGE,)))
 
 
 @pytest.mark.parametrize("number", FOUND)

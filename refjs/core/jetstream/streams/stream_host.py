@@ -383,6 +383,8 @@ class StreamHost(SweptStream):
             raise_rules_if_ends_schedule(self.engine, message)
         refused = check_file_message_size(self.replica.stream.config.storage, message)
         is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
+        if refused is None and config.allow_msg_counter:
+            refused = self._check_total_readable(subject)
         if refused is None and is_due and not config.sealed:
             refused = self._check_storage_limits([message], is_atomic=is_atomic)
         is_fast = control.endswith(FAST_BATCH) and self.engine.profile.fast_batches
@@ -394,22 +396,23 @@ class StreamHost(SweptStream):
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
             self._refuse_publish(reply, refused)
-        elif config.allow_msg_counter and (unread := self._check_total_readable(subject)) is not None:
-            self._refuse_publish(reply, unread)
+        elif config.allow_msg_counter and (loss := self._find_lost_total(subject)) is not None:
+            self.remove_unreadable_message(loss)
+            self._refuse_publish(reply, table.MESSAGE_COUNTER_BROKEN)
         else:
             self._propose_messages(message, [reply])
 
+    def _find_lost_total(self, subject: Subject) -> LostMessage | None:
+        total = self.replica.stream.last_message_on_subject(subject)
+        return None if total is None else total.find_loss()
+
     def _check_total_readable(self, subject: Subject) -> ApiError | None:
         try:
-            total = self.replica.stream.last_message_on_subject(subject)
-            loss = None if total is None else total.find_loss()
+            self._find_lost_total(subject)
         except UnreadableMessage as error:
             self.engine.hooks.await_message(error)
             return table.STREAM_STORE_FAILED.filled("the disk cannot read the counter")
-        if loss is None:
-            return None
-        self.remove_unreadable_message(loss)
-        return table.MESSAGE_COUNTER_BROKEN
+        return None
 
     def _can_fast_batch_report_error(self, error: ApiError) -> bool:
         """Return whether a fast batch reports ``error`` itself (STR-FST-011).

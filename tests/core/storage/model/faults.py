@@ -8,6 +8,7 @@ from typing import Final
 from refjs.core.types.units import SECOND
 from sim.world.disk import Fate
 from tests.core.storage.model import judge
+from tests.core.storage.model.read_outage import play_read_outage
 from tests.core.storage.model.judge import Place
 from tests.core.storage.model.schedule import Deployment, Draws, Event
 from tests.core.storage.model.session import CAPACITY, Session
@@ -126,6 +127,10 @@ class Faults(Session):
             self.is_full = False
             self.check_all()
 
+    def read_outage(self) -> None:
+        self.check_all()
+        play_read_outage(self, self._choose_servers(), self.draws)
+
     def damage(self) -> None:
         """Overwrite a random range of one of the stream's files on one server."""
         self._prepare_damage()
@@ -241,10 +246,7 @@ class Faults(Session):
         stream = self.servers.hosts()[self.client.server].replica.stream
         assert stream.store.last_seq >= model.last_seq, "sequences would be used again"
         changed = {seq: read[seq][:9] for seq in read if seq in self.stored and self.stored[seq].payload != read[seq]}
-        # A replay adds the later increments of a counter to a total that lacks the lost one.
-        assert not changed or "allow_msg_counter" in self.past_settings, f"messages have changed: {changed}"
-        if changed:
-            self.stored |= judge.held_by(self.servers.hosts()[self.client.server])
+        assert not changed, f"messages have changed: {changed}"
         self.sent.clear()  # The ID of a message may have been lost with its record.
         for seq in read.keys() - self.stored.keys():  # This message was stored and removed within one step.
             self.client.api("STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})

@@ -30,6 +30,8 @@ EVENTS: Final = {
 """The kinds of event, each with its weight. ``Faults`` has a method of each name."""
 OPTIONS: Final = {"any_settings": 0.5, "encryption": 0.6, "small_sizes": 0.6, "wrap": 0.6, "scaled": 0.3}
 """The options of a run, each with its probability. Without ``any_settings``, the model can predict every request."""
+READ_OUTAGE: Final = "read_outage"
+"""An event that is drawn only on request and from its own random numbers, so that it changes no other schedule."""
 END: Final = ""
 """The key of the events after the last step."""
 _DRAWS: Final = 32
@@ -121,4 +123,7 @@ def draw_schedule(trace: Trace, seed: int, only: Collection[str] = (), always: C
             chosen += own.choices(names, [EVENTS[each] for each in names])
         if chosen:
             events[lane] = [Event(name, [own.getrandbits(24) for _ in range(_DRAWS)]) for name in chosen]
+        own = Random(f"{seed} {lane} {READ_OUTAGE}")
+        if READ_OUTAGE in always and (step is None or own.random() < rate):
+            events.setdefault(lane, []).append(Event(READ_OUTAGE, [own.getrandbits(24) for _ in range(_DRAWS)]))
     return Schedule(deployment, events)

@@ -30,6 +30,7 @@ class Standalone:
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
         self.step = broker.step
+        self.page = broker.page
         self.check_invariants = broker.check_invariants
 
     def next_deadline(self) -> Nanos:
