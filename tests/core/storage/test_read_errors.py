@@ -84,7 +84,11 @@ class Rig:
         return client
 
     def list_lines(self, name: str) -> list[str]:
-        return [line.text for who, line in self.servers.lines if who == name and line.text.startswith("JetStream stream '$G > S'")]
+        return [
+            line.text
+            for who, line in self.servers.lines
+            if who == name and line.text.startswith("JetStream stream '$G > S'")
+        ]
 
     def check_nothing_lost(self) -> None:
         for name, host in self.servers.hosts().items():

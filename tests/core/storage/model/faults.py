@@ -8,8 +8,8 @@ from typing import Final
 from refjs.core.types.units import SECOND
 from sim.world.disk import Fate
 from tests.core.storage.model import judge
-from tests.core.storage.model.read_outage import play_read_outage
 from tests.core.storage.model.judge import Place
+from tests.core.storage.model.read_outage import play_read_outage
 from tests.core.storage.model.schedule import Deployment, Draws, Event
 from tests.core.storage.model.session import CAPACITY, Session
 
