@@ -194,6 +194,7 @@ class ClusterLogs(Logs):
         try:
             return self._open_stream_group(assignment, config, profile)
         except Unreadable as failure:
+            self._forget_group(assignment.group)  # The next attempt opens the Raft log again.
             self.unreadable.record_closing(assignment.group, self.now)
             return build_unreadable_log(str(failure)), Replica(config, assignment.timestamp, profile)
         except (NotAllowed, WrongKey) as error:

@@ -218,6 +218,8 @@ def test_outage_at_any_point_of_the_start_loses_nothing(size: int, replicas: int
             with suppress(Unreadable):
                 servers.start(name)
         servers.run(12 * SECOND)
+        closed = {name for name, host in servers.hosts().items() if host.log.read_error}
+        assert size == 1 or not closed & servers.find_raft_groups("/S-").keys(), "a closed replica takes part in Raft"
         for name in set(servers.names) - set(servers.nodes):
             servers.drives[name].reads_left = -1
             servers.start(name)

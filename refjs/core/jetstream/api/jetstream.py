@@ -465,9 +465,7 @@ class JetStream(AccountWatcher):
         self.read_retries.reopen_later_if_unreadable(host)
         reason = self._unsupported_stream_reason(streams, config, host)
         if host.log.fault:
-            if (
-                len(host.assignment.replica_servers()) <= 1
-            ):  # A replicated stream is still served by its other replicas.
+            if len(host.assignment.replica_servers()) <= 1:  # Other replicas would still serve the stream.
                 streams.offline[config.name] = host.log.fault
         elif reason:
             streams.offline[config.name] = reason
