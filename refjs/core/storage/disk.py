@@ -34,6 +34,10 @@ class DiskFull(DiskError):  # noqa: N818 - named after the condition
     """A write failed for lack of space and left the file's contents unchanged, so it can be retried."""
 
 
+class FileTooLarge(DiskError):  # noqa: N818 - named after the condition
+    """A write would have exceeded the limit for the size of one file, and has left the file's contents unchanged."""
+
+
 class Disk(Protocol):
     """A flat set of files, named by slash-separated paths. Every method may raise ``DiskError``.
 

@@ -31,7 +31,7 @@ from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.core.storage.cipher import Cipher, WrongKey
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.storage.compressed_disk import CONTEXT, CompressedDisk, Compression
-from refjs.core.storage.disk import Disk, DiskFull, Unreadable
+from refjs.core.storage.disk import Disk, DiskFull, FileTooLarge, Unreadable
 from refjs.core.storage.log_segments import LogSegments, offset_in_file
 from refjs.core.storage.read_cache import ReadCache
 from refjs.core.storage.records import (
@@ -580,7 +580,7 @@ class Segments:
     def compress_step(self, apart: bytes) -> None:
         """Do one step of compressing the completed segments. A record that starts with ``apart`` stays uncompressed.
 
-        A damaged segment is left as it is. Its damage is reported when a message in it is read.
+        A segment stays as it is if it is damaged or its copy does not fit. Damage is reported when a message is read.
         """
         try:
             while self.disk.job is None and self._uncompressed:
@@ -589,7 +589,7 @@ class Segments:
                 self.disk.job = self._plan_compression(number, apart)
             if self.disk.job is not None:
                 self.disk.compress_step()
-        except (CorruptData, Unreadable, DiskFull):
+        except (CorruptData, Unreadable, DiskFull, FileTooLarge):
             self.disk.abort_compression()
 
     def compress_whole_segment(self, number: int, apart: bytes) -> None:
@@ -599,7 +599,7 @@ class Segments:
             self.disk.job = self._plan_compression(number, apart)
             while self.disk.job is not None:
                 self.disk.compress_step()
-        except (CorruptData, Unreadable, DiskFull):
+        except (CorruptData, Unreadable, DiskFull, FileTooLarge):
             self.disk.abort_compression()
         self.disk.job = paused
 

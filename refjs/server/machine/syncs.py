@@ -18,7 +18,7 @@ from pathlib import Path
 from threading import Lock
 from typing import BinaryIO, Final, final
 
-from refjs.core.storage.disk import DiskError, DiskFull, NotAllowed, Unreadable
+from refjs.core.storage.disk import DiskError, DiskFull, FileTooLarge, NotAllowed, Unreadable
 
 UNSYNCED: Final = ".unsynced"
 """The name of a file in the store directory that lists the files whose fsync failed.
@@ -68,8 +68,11 @@ def _disk_error_class_for(verb: str, error: OSError) -> type[DiskError]:
         return NotAllowed
     if verb in _LOOKING:
         return Unreadable
-    # A failed fsync may have lost data, and cannot be retried.
-    return DiskFull if error.errno in _NO_SPACE and verb != "sync" else DiskError
+    if verb == "sync":  # A failed fsync may have lost data, and cannot be retried.
+        return DiskError
+    if error.errno == errno.EFBIG:
+        return FileTooLarge
+    return DiskFull if error.errno in _NO_SPACE else DiskError
 
 
 def sync_descriptor(descriptor: int) -> None:
