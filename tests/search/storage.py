@@ -1,4 +1,4 @@
-"""Judges a trace with the storage model, which adds power failures and lost, full or damaged disks."""
+"""Judges a trace with the storage model, which adds power failures and lost, full, unreadable or damaged disks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from refjs.conform.generator.generate import OPERATIONS, STREAMS
 from refjs.conform.traces.trace import Trace
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from tests.core.storage.model.play import play, writes_of
-from tests.core.storage.model.schedule import draw_schedule
+from tests.core.storage.model.schedule import READ_OUTAGE, draw_schedule
 from tests.search.judge import Judge, Verdict
 
 _UNPLAYED: Final = (
@@ -32,7 +32,7 @@ FIXED: Final = {
 
 def decide(trace: Trace, seed: int) -> Verdict:
     """Play ``trace`` with the servers and the faults that ``seed`` chooses."""
-    schedule = draw_schedule(trace, seed)
+    schedule = draw_schedule(trace, seed, always=(READ_OUTAGE,) if seed % 3 == 0 else ())
     play(trace, schedule)
     injected = {each.name for events in schedule.events.values() for each in events}
     deployment = schedule.deployment

@@ -15,7 +15,7 @@ from tests.core.storage.model.session import CAPACITY, Session
 
 _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
 _REWRITING: Final = re.compile(rb"Nats-(Incr|Schedule|TTL)")
-"""A rebuilt index page omits the messages with these headers (docs/run-the-server/durability.md)."""
+"""A rebuilt index page and a damaged replay omit the messages with these headers (docs/run-the-server/durability.md)."""
 
 
 class Faults(Session):
@@ -164,13 +164,15 @@ class Faults(Session):
             if self.replicas == 1:  # The page can be in a compressed file, whose messages are then damaged too.
                 self._hit |= hit
             with_headers = {seq for seq, each in self.model.messages.items() if each.block}
-            rewritten = {seq for seq, each in self.model.messages.items() if _REWRITING.search(each.block)}
-            hit |= self._hit | rewritten | (with_headers & self._unproven)
+            hit |= self._hit | self._find_rewritten() | (with_headers & self._unproven)
             self.note(places)
             self.servers.kill(name)
             for place in places:
                 self._tamper(name, place)
             self._check_damage(hit, is_everywhere=self.replicas == 1)
+
+    def _find_rewritten(self) -> set[int]:
+        return {seq for seq, each in self.model.messages.items() if _REWRITING.search(each.block)}
 
     def _messages_in(self, name: str, damaged: list[Place]) -> set[int]:
         """Return the messages with a record in a damaged range. A restart undoes the moves of a single replica."""
@@ -200,6 +202,8 @@ class Faults(Session):
         # A copied message needs its subject from the checkpoint, or else from its log entry.
         if not servers.is_cluster and any(map(judge.checkpoint_place(servers, "n1").overlaps, ranges.values())):
             hit |= self._hit
+        checkpointed = min([judge.find_checkpointed_seq(servers, name) for name in ranges], default=0)
+        hit |= {seq for seq in self._find_rewritten() if seq > checkpointed}
         # A running server reads its newest entries from memory, and finds their damage only at its next start.
         is_running = self.replicas > 1 and self.draws.happens(30)
         self.note("while running" * is_running)

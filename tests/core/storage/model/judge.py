@@ -26,6 +26,7 @@ from sim.world.disk import SimDisk
 from tests.core.storage.model.contents import Contents, Message
 from tests.core.storage.model.servers import Servers
 
+_CHECKPOINT_DELAY_MAX: Final = 310 * SECOND
 _FILES_MIN: Final = 24
 _BYTES_PER_FILE: Final = 250
 """A stream may have ``_FILES_MIN`` files, and one more for this many bytes of messages. Files are tiny in this test."""
@@ -82,6 +83,10 @@ def check_erased(servers: Servers, names: list[str], tokens: set[bytes]) -> None
 def check_idle(servers: Servers) -> None:
     """Give the background work time to finish, and assert that no server writes after that."""
     servers.await_metadata()
+    # A server whose disk is nearly full skips each checkpoint, and tries again later.
+    timers = [host._checkpoints.timer for host in servers.hosts().values() if not host.engine.logs.disk.is_low]
+    is_rested = servers.run_until(lambda: all(each.deadline is None for each in timers), _CHECKPOINT_DELAY_MAX)
+    assert is_rested, "an idle stream keeps needing checkpoints"
     servers.run(5 * SECOND)
     before = {name: drive.written for name, drive in servers.drives.items()}
     servers.run(2 * SECOND)
@@ -117,16 +122,29 @@ def places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
 
 def saved_places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
     """Return the record of each message according to a replica's checkpoint, to which a restart undoes later moves."""
+    saved, bodies = _load_saved_store(servers, name), _bodies_of(servers.hosts()[name].replica.stream.store)
+    return {
+        each.seq: [_place_of(bodies.segments, servers.drives[name], abs(each.location))]
+        for each in (() if saved is None else saved.messages())
+        if each.location
+    }
+
+
+def find_checkpointed_seq(servers: Servers, name: str) -> int:
+    """Return the stream's last sequence at the newest checkpoint of a running server."""
+    if servers.is_cluster:
+        saved = _load_saved_store(servers, name)
+        return 0 if saved is None else saved.last_seq
+    segments = _bodies_of(servers.hosts()[name].replica.stream.store).segments
+    return segments.usage.end_index_and_seq(segments.former)[1] if segments.former in segments.usage else 0
+
+
+def _load_saved_store(servers: Servers, name: str) -> MessageStore | None:
     bodies = servers.hosts()[name].replica.stream.store.body_store
     assert isinstance(bodies, GroupBodies)
     checkpoint = b"" if bodies._log is None else bodies._log.read_checkpoint()
     state = decode_snapshot(checkpoint).data if checkpoint else b""
-    messages = bodies.clone_store_from_snapshot(state, DEFAULT).messages() if is_index_snapshot(state) else []
-    return {
-        each.seq: [_place_of(bodies.segments, servers.drives[name], abs(each.location))]
-        for each in messages
-        if each.location
-    }
+    return bodies.clone_store_from_snapshot(state, DEFAULT) if is_index_snapshot(state) else None
 
 
 def checkpoint_place(servers: Servers, name: str) -> Place:
