@@ -68,9 +68,11 @@ def reclaim_and_compress_step(disk: HeadroomDisk, group: Group, jetstream: JetSt
     bodies, host = group.body_store, jetstream.local_replica_for_group(group.name)
     if bodies is None or bodies.reclaimer is None:
         return
-    bodies.gives_back = bodies.is_busy = False
+    is_planned, bodies.gives_back, bodies.is_busy = bodies.gives_back, False, False
     if host is None or group.health > ReplicaHealth.FENCED:
         return
+    if is_planned and not disk.is_low:  # The reclaimer stays until the next message, but the disk has room again.
+        group.compact_to_index_snapshot(host.replica, NO_PAST)
     if not bodies.is_unused and _has_room_for_unapplied_tail(disk, group):
         bodies.reclaimer.reclaim_space_if_due(
             host.replica, partial(group.compact_to_index_snapshot, host.replica, NO_PAST)

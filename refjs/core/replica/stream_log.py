@@ -147,7 +147,7 @@ class StreamLog(Log[GroupEntry]):
         self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
         self.replica.erased.clear()
         if found.torn_bytes:
-            text = f"truncated {found.torn_bytes} bytes at the end of its log, which were never synced"
+            text = f"truncated {found.torn_bytes} bytes at the end of its log, which were damaged or never synced"
             self._queue_log_message(Level.WARN, text)
         elif found.unwritten:
             self._queue_log_message(
@@ -332,14 +332,18 @@ class StreamLog(Log[GroupEntry]):
         reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
         reclaimer.reclaim_space_if_due(self.replica, self.checkpoint)
         self._reclaimer = None if reclaimer.can_resume_normal_compaction(self.replica) else reclaimer
-        if segments.size > self._max_segment_size() and not disk.is_full:
+        is_planned = self._states_due > 0 and not disk.is_low  # The reclaimer stays until the next message.
+        if is_planned and self._durable == segments.number:
+            self.checkpoint()
+            self._states_due -= 1
+        elif segments.size > self._max_segment_size() and not disk.is_full:
             self.checkpoint()
         if not has_room_to_compress(disk):
             segments.abort_compression()
         elif self._has_segments_to_compress():
             self.body_store.compress_next_part()
             return True
-        return reclaimer.needs_another_step or segments.usage.has_segments_to_delete()
+        return is_planned or reclaimer.needs_another_step or segments.usage.has_segments_to_delete()
 
     def _has_segments_to_compress(self) -> bool:
         return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()

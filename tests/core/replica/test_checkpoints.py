@@ -11,7 +11,7 @@ from refjs.core.storage.segments import Segments
 from refjs.core.types.units import SECOND
 from tests.core.storage.model import judge
 from tests.core.storage.model.schedule import Deployment
-from tests.core.storage.model.session import Session
+from tests.core.storage.model.session import CAPACITY, Session
 
 
 def _create_stream(servers: int = 1, replicas: int = 1, features: tuple[str, ...] = ()) -> Session:
@@ -117,3 +117,19 @@ def test_checkpoint_on_a_full_disk_is_skipped(servers: int) -> None:
         run.servers.kill(name)
     run.start_all()
     assert [list(judge.held_by(host)) for host in run.servers.hosts().values()] == [[1]]
+
+
+@pytest.mark.parametrize("servers", [1, 3])
+def test_checkpoint_is_written_after_a_full_disk_has_room_again(servers: int) -> None:
+    """No new message is needed, although only a message ends the special handling of low space."""
+    run = _create_stream(servers, features=("full_disk",))
+    _publish(run)
+    for drive in run.servers.drives.values():
+        drive.capacity = drive.used + 50_000
+    run.servers.run(10 * IDLE)
+    for drive in run.servers.drives.values():
+        drive.capacity = CAPACITY
+    run.servers.run(10 * IDLE)
+    assert "error" not in run.client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
+    run.servers.run(30 * IDLE)
+    assert _count_entries_to_replay(run) == 0
