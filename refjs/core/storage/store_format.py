@@ -47,7 +47,7 @@ def write_format_marker(disk: Disk, *, is_new: bool) -> None:
     if latest == FORMAT:
         return
     if latest <= _FORMAT_OF_0_3_0 and (latest or not is_new):
-        disk.replace(_FROM_FORMAT_5, b"This store was migrated from format 5 or an earlier format.\n")
+        disk.append(_FROM_FORMAT_5, b"This store was migrated from format 5 or an earlier format.\n")
         disk.sync_now()
     if is_new:
         with suppress(DiskError):  # The first write of real data reports the error.

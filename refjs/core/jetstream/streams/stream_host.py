@@ -396,11 +396,18 @@ class StreamHost(SweptStream):
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
             self._refuse_publish(reply, refused)
-        elif config.allow_msg_counter and (loss := self._find_lost_total(subject)) is not None:
-            self.remove_unreadable_message(loss)
+        elif config.allow_msg_counter and self._remove_total_if_lost(subject):
             self._refuse_publish(reply, table.MESSAGE_COUNTER_BROKEN)
         else:
             self._propose_messages(message, [reply])
+
+    def _remove_total_if_lost(self, subject: Subject) -> bool:
+        """Remove a counter's latest total if it is damaged and no other replica can have it. Return whether it was."""
+        loss = self._find_lost_total(subject)
+        if loss is None or len(self.assignment.replica_servers()) > 1:
+            return False
+        self.remove_unreadable_message(loss)
+        return True
 
     def _find_lost_total(self, subject: Subject) -> LostMessage | None:
         total = self.replica.stream.last_message_on_subject(subject)
