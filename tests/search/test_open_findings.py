@@ -52,7 +52,6 @@ _SYMPTOMS: Final = {
     "reference-empty-token-after-consumer-deletion": r"^stream.state.messages .* has 0, and the reference has 1",
     "reference-mirror-first-seq-after-restart": r"^stream.state.first_seq .* has 9, and the reference has 0",
     "reference-on-nats-server-burst-during-redeliveries-seed-392": r"^deliveries of sub9:",
-    "storage-fallback-rebuilds-page-seed-158": r"^AssertionError in _follow_damage: only \[1, 4, 12\] were damaged",
 }
 """A regular expression for the symptom of each file, so that a crash or another difference is not taken for it."""
 

@@ -185,27 +185,29 @@ def test_missing_metadata_is_rebuilt_and_logged() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004", "ERR-10194", "EVT-MON-007")
-def test_unreadable_sector_takes_a_stream_offline_or_loses_messages() -> None:
-    """A bad sector read at startup takes only that stream offline. One found later loses the messages in it."""
+def test_unreadable_sector_takes_a_stream_offline_or_fails_a_get() -> None:
+    """A bad sector read at startup takes only that stream offline. One found later loses no message."""
     _, files = _with_segments()
     disk = FailingDisk(files)
     disk.broken = files.list("streams/")[-1]
     server = VirtualServer(disk=disk)
     (error,) = _errors(server)
-    assert "'S' is offline" in error
+    assert "'$G > S' cannot be read, and waits for the disk" in error
     assert "input/output error" in error
     refused = request(server, b"$JS.API.STREAM.INFO.S")["error"]
     assert refused == {"code": 500, "err_code": 10194, "description": "stream is offline: its files cannot be read"}
-    assert _health(server) == (503, "JetStream stream '$G > S' could not be recovered")
+    assert _health(server) == (503, error)
     assert _health(server, account="$G", stream="S") == _health(server)
     assert _health(server, **{"js-server-only": "true"}) == (200, "")
 
     disk.broken = ""
     server = VirtualServer(disk=disk)
     disk.broken = files.list("streams/")[0]
-    lost = request(server, b"$JS.API.STREAM.MSG.GET.S", {"seq": 2})["error"]
-    assert lost == {"code": 503, "err_code": 10077, "description": "message 2 is lost"}
+    failed = request(server, b"$JS.API.STREAM.MSG.GET.S", {"seq": 2})["error"]
+    assert failed == {"code": 503, "err_code": 10077, "description": "the disk cannot read the message"}
     assert "error" not in request(server, b"$JS.API.STREAM.MSG.GET.S", {"seq": 5})
+    disk.broken = ""
+    assert "error" not in request(server, b"$JS.API.STREAM.MSG.GET.S", {"seq": 2})
 
 
 def _with_lost_message(**config: object) -> VirtualServer:

@@ -12,6 +12,7 @@ from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityCo
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage import log
 from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
+from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.salvage import find_intact_records
 from refjs.core.storage.segments import Segments
@@ -230,12 +231,16 @@ def test_a_wrong_key_stops_the_start_if_the_log_is_missing() -> None:
 
 
 @pytest.mark.req("CFG-JS-012")
-def test_a_log_on_a_bad_sector_is_replaced() -> None:
+def test_a_log_on_a_bad_sector_is_replaced_only_after_the_server_has_waited() -> None:
     """A file that the disk cannot read is kept as a hard link."""
     store = _create("A", "B")
     disk = FailingDisk(store.disk)
     disk.broken = _LOG
-    assert ask(connect(VirtualServer(disk=disk)), "STREAM.NAMES")["streams"] == ["A", "B"]
+    with pytest.raises(Unreadable):
+        VirtualServer(disk=disk)
+    assert store.disk.list("meta.d/damaged") == []
+    server = VirtualServer(BrokerOptions(replaces_unreadable_metadata=True), disk=disk)
+    assert ask(connect(server), "STREAM.NAMES")["streams"] == ["A", "B"]
     assert store.disk.list("meta.d/damaged") == ["meta.d/damaged.1"]
 
 

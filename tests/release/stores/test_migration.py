@@ -102,7 +102,9 @@ def test_a_clustered_migration_can_be_interrupted_anywhere(home: Path) -> None:
         assert (found.damage, found.hard_state_lost) == ("", False)
         is_compacted = found.snapshot is not None and found.snapshot.index >= former.entries[-1].index
         assert is_compacted or found.entries[: len(former.entries)] == former.entries
-    assert all(MARKER in files or files == before for _, files in disk.distinct())
+    origin = f"{MARKERS}from~5"  # This file precedes the marker, and older versions ignore it.
+    for _, files in disk.distinct():
+        assert MARKER in files or {name: data for name, data in files.items() if name != origin} == before
 
 
 def test_a_store_of_a_later_format_is_refused_unchanged() -> None:

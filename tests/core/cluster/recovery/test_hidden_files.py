@@ -60,7 +60,7 @@ def test_stream_stays_available_if_one_replica_is_inaccessible() -> None:
 @pytest.mark.req("CLU-REC-001", "CLU-REC-006")
 @pytest.mark.parametrize("file", ["log", "ballot.a", "since", "shelf/", "past/"])
 def test_replica_with_an_unreadable_file_is_repaired_by_peers(file: str) -> None:
-    """A bad sector is handled like other corruption: the server starts, logs it and recovers from its peers."""
+    """The server starts, logs the error, waits for the disk in vain, and then recovers from its peers."""
     net = cluster(compact_entries=10)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -71,11 +71,11 @@ def test_replica_with_an_unreadable_file_is_repaired_by_peers(file: str) -> None
     disk = net.failing[victim] = FailingDisk(net.disks[victim])
     disk.broken = next(name for name in net.disks[victim].list("") if STREAM in name and f"/{file}" in name)
     net.restart(victim)
-    net.run(20 * SECOND)
+    net.run(30 * SECOND)
     assert client.store("s", b"more")["seq"] == 31
     net.run(2 * SECOND)
     reported = [line.text for who, line in net.lines if who == victim and line.level is Level.ERROR]
-    assert len(reported) == (file in {"log", "shelf/"}), reported
+    assert len(reported) == {"log": 2, "since": 1, "shelf/": 1}.get(file, 0), reported
     assert len(net.digests("S")) == 3
     assert len(set(net.digests("S"))) == 1
     assert all(group.health is ReplicaHealth.WHOLE for group in net.find_raft_groups(STREAM).values())

@@ -10,6 +10,7 @@ import pytest
 
 from refjs.core.cluster.group_bodies import GroupBodies
 from refjs.core.cluster.messages import GroupMessage
+from refjs.core.jetstream.streams.checkpoint_timer import AFTER_CHANGE
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.storage.parity import parity_size
 from refjs.core.types.log_line import Level
@@ -33,7 +34,7 @@ def filled(
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas, "storage": storage})
     for number in range(1, stored + 1):
         client.store("s", body(number))
-    net.run(2 * SECOND)
+    net.run(AFTER_CHANGE * 9 // 10)  # A single replica has not yet written a timed checkpoint.
     leader = net.leader("/S-")
     return net, net.connect(next(name for name in net.names if name != leader)), leader
 
@@ -106,6 +107,7 @@ def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -
     net.disks[keeper].overwrite(name, beginning(net.disks[keeper].read(name)) + 50, b"?")
     net.start(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
+    net.run(5 * SECOND)  # until the other servers know the leader
     assert client.api("STREAM.INFO.S")["state"]["messages"] == STORED
     assert client.api("CONSUMER.INFO.S.C")["num_pending"] == STORED
     for seq in range(1, STORED + 1):
@@ -118,7 +120,9 @@ def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 def test_readable_part_of_a_badly_damaged_checkpoint_is_served() -> None:
     """The messages before and after the damage are intact, and the log names the lost ones."""
-    net, client, keeper = filled(replicas=1, compact_entries=10, stored=200, storage="memory")
+    net, client, keeper = filled(replicas=1, compact_entries=10, stored=198, storage="memory")
+    for number in (199, 200):  # These follow the checkpoint.
+        client.store("s", body(number))
     net.kill(keeper)
     write_as_version_3(net, keeper)
     name = log_of(net, keeper)

@@ -15,7 +15,7 @@ from tests.core.storage.model.session import CAPACITY, Session
 
 _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
 _REWRITING: Final = re.compile(rb"Nats-(Incr|Schedule|TTL)")
-"""A rebuilt index page and a damaged replay omit the messages with these headers (docs/run-the-server/durability.md)."""
+"""A rebuilt index page and a damaged replay omit messages with these headers (docs/run-the-server/durability.md)."""
 
 
 class Faults(Session):
