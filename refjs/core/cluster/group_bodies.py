@@ -112,6 +112,7 @@ class GroupBodies(BodyStore):
         disk = disk if log is None else log.files
         self._checkpoints = f"{directory}/{CHECKPOINTS}"
         self._former_checkpoint = ""
+        self.has_obsolete_files = False
         self._completed = 0
         """The segment that the last call of ``save_index_snapshot`` made from the Raft log file, or 0."""
         self.is_busy = False
@@ -281,9 +282,15 @@ class GroupBodies(BodyStore):
     def finish_index_snapshot(self) -> None:
         """Finish ``save_index_snapshot`` after the snapshot has replaced the Raft log file."""
         self.segments.truncate_to_checkpoint(self._completed, is_complete=True)
-        with suppress(Unreadable):  # The next snapshot deletes these files.
+        self.remove_obsolete_files()
+
+    def remove_obsolete_files(self) -> None:
+        """Delete the checkpoints and journals that the last snapshot has replaced, if the disk can list them."""
+        self.has_obsolete_files = True
+        with suppress(Unreadable):
             self._remove_old_checkpoints()
             self._prune_journal()
+            self.has_obsolete_files = False
 
     def _remove_old_checkpoints(self) -> None:
         # The former checkpoint is kept, so that the former log file can still repair the new one.

@@ -106,6 +106,8 @@ class GroupCompaction:
             and bodies.room_awaited <= disk.free_bytes_including_reserve
         ):
             self._erase_deleted_messages(group, jetstream)
+        if bodies is not None and bodies.has_obsolete_files:
+            bodies.remove_obsolete_files()
         if group.raft.state.snapshot_wanted:
             self._offer_snapshot(group, jetstream)
         if group.exceeds_compaction_threshold(self._entries_max) and has_room_to_compact(disk, group):

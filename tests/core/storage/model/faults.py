@@ -253,6 +253,6 @@ class Faults(Session):
         assert not changed, f"messages have changed: {changed}"
         self.sent.clear()  # The ID of a message may have been lost with its record.
         for seq in read.keys() - self.stored.keys():  # This message was stored and removed within one step.
-            self.client.api("STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})
-        model.messages = {seq: self.stored[seq] for seq in read if seq in self.stored}
+            self.stored[seq] = judge.held_by(self.servers.hosts()[self.client.server])[seq]
+        model.messages = {seq: self.stored[seq] for seq in read}
         model.last_seq = stream.store.last_seq
