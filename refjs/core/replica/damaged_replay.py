@@ -59,6 +59,8 @@ class Replay:
         self._revision = 0
         self._was_updated = False
         """Whether the configuration has changed since the damage, so that an entry's configuration is unknown."""
+        self._needs_interest = False
+        """Whether the last configuration in the log before the current entry has interest retention."""
         self._unwanted: list[Seq] = []
         """The messages since the damage that had no consumer. They stay, because their consumer may have been lost."""
         self._is_adrift = False
@@ -71,6 +73,7 @@ class Replay:
         if not self.is_damaged:
             self.is_damaged, self._revision = True, max(self._replica.revision, 1)
             self._config = self._replica.stream.config
+            self._needs_interest = self._config.retention is Retention.INTEREST
             if self._latest is not None:
                 self._adopt_if_newer(self._latest.config, self._latest.revision)
             self._suspend_removals()
@@ -88,7 +91,8 @@ class Replay:
             return
         self._is_adrift, self._unplaced = False, 0
         # The creation of the stream sets its first sequence, which a restore or an update can raise later.
-        if not replica.revision and not len(stream.store) and last_seq < stream.store.last_seq:
+        may_be_raised = self._revision > 1 or last_seq < stream.store.last_seq
+        if not replica.revision and not len(stream.store) and may_be_raised:
             config = replace(stream.config, first_seq=0)
             replica.stream = Stream(config, stream.created, stream.profile, stream.store.body_store)
         replica.stream.lose(last_seq)
@@ -155,13 +159,14 @@ class Replay:
         elif messages and self._stored_all_unchanged(entry, messages, last_seq):
             for message in messages:
                 replica.apply_unchecked(entry if isinstance(entry, Copied) else message)
-                if not replica.consumers_for_subject(message.subject):
+                if self._needs_interest and not replica.consumers_for_subject(message.subject):
                     self._unwanted.append(replica.stream.store.last_seq)
         else:
             for message in messages:
                 replica.stream.store.add_stray(message.location)
             if isinstance(entry, Adopt):
                 replica.restoring = False
+                self._needs_interest = decode_stream_config(entry.config).retention is Retention.INTEREST
                 self._adopt_if_newer(entry.config, entry.revision)
                 self._suspend_removals()
             has_markers = isinstance(entry, Expire) and self._config.subject_delete_marker_ttl > 0
