@@ -83,13 +83,13 @@ class BackupWriter:
         while size < self.piece:
             try:
                 message = self._store.first_at_or_after(self._next)
-                loss = None if message is None or message.seq > self._last else message.find_loss()
+                if message is None or message.seq > self._last:
+                    pieces.append(archive.END)
+                    self._ended = True
+                    break
+                loss = message.find_loss()
             except UnreadableMessage as error:
                 self.read_error = error
-                break
-            if message is None or message.seq > self._last:
-                pieces.append(archive.END)
-                self._ended = True
                 break
             self._next = message.seq + 1
             if loss is not None:
