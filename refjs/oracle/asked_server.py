@@ -55,11 +55,9 @@ class AskedServer:
     """
 
     def __init__(self, profile: Profile, ping_interval: Nanos = 0) -> None:
-        # Disable periodic fsyncs. With an in-memory disk, the fsync timer would show up in the oracle's responses
-        # without having any other effect.
-        options = BrokerOptions(
-            server_id=_SERVER_ID, profile=profile, ping_interval=ping_interval or FAR, sync_interval=0
-        )
+        # With an in-memory disk, the timers for fsyncs and checkpoints would only show up in the oracle's responses.
+        options = BrokerOptions(server_id=_SERVER_ID, profile=profile, ping_interval=ping_interval or FAR)
+        options.sync_interval, options.timed_checkpoints = 0, False
         self._server = VirtualServer(options, now=EPOCH)
         self._connections: dict[str, _Connection] = {}
         self._sent: list[dict[str, Json]] = []

@@ -103,6 +103,7 @@ class LocalServer:
         security, bounds = security_config_of(self._setup), jetstream_server_limits(self._setup)
         options = BrokerOptions(server_name="refjs", profile=self._profile, security=security, bounds=bounds)
         options.ping_interval = self._ping_interval
+        options.timed_checkpoints = False  # The generator aims its steps at the timers that clients can observe.
         self._starts += 1
         self.broker = Broker(options, now=now, seed=self._starts, disk=self._disk)
         return self.broker

@@ -54,6 +54,8 @@ class BrokerOptions:
     sync_interval: Nanos = 2 * MINUTE
     sync_always: bool = False
     """Whether the server fsyncs data before acknowledging it (CFG-JS-002)."""
+    timed_checkpoints: bool = True
+    """Whether streams write checkpoints after a change and when idle. Their timers change nothing for clients."""
     replaces_unreadable_metadata: bool = False
     """Whether a metadata file that cannot be read is repaired like a damaged one. Otherwise, the start fails."""
     passwords_outside: bool = False

@@ -33,6 +33,7 @@ class CheckpointTimer:
         self._engine = engine
         self._begin = begin
         self.timer = Timer(self._on_deadline)
+        self.timer.dropped = not engine.options.timed_checkpoints
         self.has_new_entries = False
         """Whether the stream has applied an entry since the timer was last set. The stream's host sets this flag."""
         self._is_due = False
