@@ -82,10 +82,10 @@
 # returns the message that was acknowledged with the next sequence.
 - name: messages after a damaged record are renumbered
   story: Recovery reports the messages in a damaged record as lost, but does not skip their sequences.
-  module: refjs.core.replica.stream_log
-  function: StreamLog._skip_to
-  sound: self.replica.stream.lose(last)
-  faulty: self.replica.stream.count_lost(list(range(first, last + 1)))
+  module: refjs.core.replica.damaged_replay
+  function: Replay.resume_at
+  sound: replica.stream.lose(last_seq)
+  faulty: replica.stream.count_lost(list(range(replica.stream.store.last_seq + 1, last_seq + 1)))
 
 # Stream rules on replicas, and after a failover or a restart.
 

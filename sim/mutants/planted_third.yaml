@@ -76,8 +76,8 @@
 # longer be read.
 - name: a checkpoint loses the bodies of an atomic batch
   story: A standalone server indexes the messages of an atomic batch as if each one had its own log record.
-  module: refjs.core.replica.stream_log
-  function: StreamLog._set_locations
+  module: refjs.core.replica.segment_replay
+  function: set_entry_location
   sound: publish.location = -location
   faulty: publish.location = location
 # The newest message ID of one checkpoint expires, and a client uses that ID again before the next checkpoint. After a

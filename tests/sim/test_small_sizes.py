@@ -31,8 +31,9 @@ def test_small_sizes_reach_index_page_loading() -> None:
         for each in generate_module_mutants("refjs.core.stream.message_index")
         if each.before == "page.is_loaded = True"
     ]
-    clients = AddStream(0, replicas=1), Publish(0, "p1", 50, 5), AddConsumer(1_000), Pull(1_000, "c1")
-    probes, plan = Probes(reading), Plan(1, 10_000, (), clients, Setup(servers=1))
+    # A single replica would write its index pages in a timed checkpoint, whatever the sizes are.
+    clients = AddStream(0, replicas=3), Publish(0, "p1", 50, 5), AddConsumer(8_000), Pull(8_000, "c1")
+    probes, plan = Probes(reading), Plan(1, 40_000, (), clients, Setup(servers=3))
 
     with probes.install_temporarily() as usually:
         run(SCENARIOS["fuzz"], 1, plan)

@@ -112,7 +112,7 @@ def shrunk(failing: Run) -> tuple[Run, Play]:
 
 def test_shrinking_removes_needless_steps_and_restarts() -> None:
     """Only the steps and the restart that the wrong response needs remain, and the plan passes without the bug."""
-    forgetting = Patch("refjs.core.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
+    forgetting = Patch("refjs.core.replica.stream_log", function="StreamLog.open", append=FORGET_THE_TIME)
     with apply_mutants(mutant_from_patch(forgetting)):
         small, action = shrunk(played(1, ACKS, restarts=20))
 

@@ -107,7 +107,7 @@ def test_a_bug_in_recovery_fails_only_with_a_restart() -> None:
     forgetting = "self.replica.stream.store.last_ts = None"
     trace = publishes()
     with apply_mutants(
-        mutant_from_patch(Patch("refjs.core.replica.stream_log", function="StreamLog._replay", append=forgetting))
+        mutant_from_patch(Patch("refjs.core.replica.stream_log", function="StreamLog.open", append=forgetting))
     ):
         calm, restarted = (judge_plan(trace, plan_for(trace, 1, (1, 1), Ending.KILL, n), 1) for n in (0, 9))
 

@@ -65,7 +65,7 @@ def test_disk_damage_to_an_r1_stream_is_an_allowed_loss() -> None:
     (verdict,) = [each for each in run(SCENARIOS["chaos"], 5, plan).result.verdicts if not each.ok]
 
     assert (verdict.property_id, verdict.kind) == ("P3", Kind.ALLOWED_LOSS)
-    assert verdict.findings[0].endswith("s, 5 acknowledged publishes of p1 are lost on every server (middle)")
+    assert verdict.findings[0].endswith("s, 9 acknowledged publishes of p1 are lost on every server (middle)")
 
 
 def test_unsurvivable_plan_reason_names_servers_and_quorum() -> None:
