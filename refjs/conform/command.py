@@ -12,6 +12,7 @@ import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
 
@@ -23,6 +24,8 @@ from refjs.conform.flags import URL_HELP, add_target_and_scorecard_flags, target
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import reproduce_findings
+from refjs.conform.hunting.vector_control import VectorControl
+from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
 from refjs.conform.levels import Level, level_of_vector
 from refjs.conform.limits import MAX_JOBS, bounded_int_parser
@@ -61,6 +64,7 @@ exit codes:
   2  usage error, or an invalid vector file
   3  the target is unreachable or is not a NATS server
   5  refjs had an internal error; the reports hold the results so far
+  6  inconclusive: no vector failed, but too few could run
 """
 _RUN_EXAMPLES: Final = """
 examples:
@@ -71,6 +75,7 @@ examples:
   refjs conform run tls://localhost:4222 --tlsca ca.pem --creds user.creds
   refjs conform run nats://127.0.0.1:4222,nats://127.0.0.1:4223,nats://127.0.0.1:4224
   refjs conform run --start 'nats-server -c {config}'
+  refjs conform run --start './new-server -c {config}' --control './old-server -c {config}'
   refjs conform run --start 'my-server --config {config.toml:./adapter.py}'
   refjs conform run --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}'
   refjs conform run in-process
@@ -203,7 +208,7 @@ def run(
         "hunt": hunting_command.run,
         **(more or {}),
     }
-    if getattr(args, "start", None) or getattr(args, "restarts", None):
+    if any(getattr(args, name, None) for name in ("start", "control", "restarts")):
         # Treat SIGTERM like Ctrl-C, so that any server that this command started is stopped.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
@@ -278,8 +283,12 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
         verdicts = survey.merge_outcomes(verdicts, decided)
         progress.update(description="Grouping failures")
         results = Results(url=args.url, start=args.start, jobs=args.jobs, verdicts=verdicts)
-        with catch_and_record_errors(results.errors, "reading the failures"):
-            results.failures += failures.of_vectors(verdicts, by_id)
+        if args.control is not None:
+            progress.update(description="Running vectors on the control")
+            _compare_with_control(args, results, by_id)
+        else:
+            with catch_and_record_errors(results.errors, "reading the failures"):
+                results.failures += failures.of_vectors(verdicts, by_id)
     code = print_summary_and_write_files(args, results, console, reproduce_findings)
     if verdicts.lost:
         missed = format_count_with_noun(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
@@ -287,6 +296,16 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
             f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE
         )
     return code
+
+
+def _compare_with_control(args: argparse.Namespace, results: Results, cases: Mapping[str, Case]) -> None:
+    """Run the same vectors on the control, and record the differences between the two servers."""
+    verdicts, results.control = results.verdicts, args.control
+    assert verdicts is not None, "the vectors must have run on the candidate"
+    run_on = partial(run_vectors_for_verdicts, release=verdicts.profile.checked_as, jobs=args.jobs)
+    control = VectorControl(partial(run_on, args.url, args.start), partial(run_on, None, args.control), results.fixes)
+    verdicts.outcomes = control.judge_outcomes(verdicts.outcomes, finds_fixes=True)
+    results.failures += control.list_regressions(verdicts, cases)
 
 
 def _list_vectors(args: argparse.Namespace, console: Console) -> int:

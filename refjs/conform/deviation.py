@@ -9,6 +9,7 @@ from typing import final
 import msgspec
 
 from refjs.conform.clusters.actions import ClusterTrace
+from refjs.conform.control_counts import Counts
 from refjs.conform.imitation import Imitation
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Mismatch
@@ -94,6 +95,8 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
     """The reason that the baseline gives, or None if the baseline does not cover the failure or the whole finding."""
     known: str = ""
     """The description of the known bug of nats-server that explains the difference."""
+    counts: Counts | None = None
+    """The plays on the candidate and on the control. For a trace, ``expected`` is then the control's value."""
     reproduced: bool | None = None
     """Whether the finding's reproduction showed the difference again, or None if it was not run."""
 

@@ -204,6 +204,11 @@ class SocketLink(Link):
         self.close(conn)
         return Arrival(conn, None)
 
+    def fileno(self) -> int:
+        """Return a descriptor that is readable while data has arrived on any connection. This needs a Unix system."""
+        descriptor: int = self._selector.fileno()  # type: ignore[attr-defined,unused-ignore]
+        return descriptor
+
     def now(self) -> Nanos:
         return time.monotonic_ns()
 

@@ -29,6 +29,7 @@ from refjs.core.types.units import Nanos
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
+NOT_ON_CONTROL: Final = "not compared: the vector failed, and the control could not run it"
 NO_LOGIN: Final = "not run: the vector sends no CONNECT or configures its own users, but the server requires a login"
 NEEDS_LOGIN: Final = "not run: the vector applies only to a server that requires a login"
 NO_LEVEL: Final = "not run: the server lacks the level "

@@ -37,7 +37,7 @@ class BetweenReleases(Comparison):
     def has_room(self, speed: int = FAST) -> bool:
         return len(self._begun) < 20
 
-    def begin(self, trace: Trace, speed: int) -> str:
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
         assert UNTIMED <= speed <= SLOWEST
         self._begun[str(id(trace))] = trace
         return str(id(trace))

@@ -36,7 +36,7 @@ class _Server(Comparison):
     def has_room(self, speed: int = FAST) -> bool:
         return not self._begun
 
-    def begin(self, trace: Trace, speed: int) -> str:
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
         self._begun.append((trace, speed))
         return "only"
 

@@ -8,7 +8,6 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform.endpoint import api_endpoint_of_subject
-from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.symptoms import difference_signature, features_of_steps, find_step_by_lane, short_step_name
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import is_creation_time_mismatch
@@ -23,8 +22,6 @@ To avoid a known bug, ``trace_avoiding_known_bug`` removes only some of their fi
 """
 _VARIANTS: Final = 10
 """The number of differences with one symptom after which a search spends no more time on that symptom."""
-_KNOWN_VARIANTS: Final = 3
-"""The same limit for differences that match a known bug of nats-server."""
 _COMMON: Final = 8
 """The number of traces with the same difference after which a search looks past that difference."""
 
@@ -38,7 +35,6 @@ class Cause:
         self.minimal = minimal
         self.explains = 1
         self.symptom = difference_signature(finding)
-        self.bug = known_bugs.find_matching_bug(finding, is_shrunk=minimal)
         # No setting affects a creation time, so one trace explains all others with that symptom.
         self.parts = (
             frozenset[str]() if is_creation_time_mismatch(finding.mismatch) else features_of_steps(finding.trace.steps)
@@ -81,14 +77,9 @@ class Causes:
         return known
 
     def is_symptom_limit_reached(self, finding: Finding) -> bool:
-        """Return whether the limit on differences with the symptom of ``finding`` has been reached.
-
-        Known bugs have a lower limit. It applies only to traces that match the same bug, so it hides no other trace.
-        """
+        """Return whether the limit on differences with the symptom of ``finding`` has been reached."""
         symptom = difference_signature(finding)
-        bugs = [cause.bug for cause in (*self._all, *self._of_others) if cause.symptom == symptom]
-        alike = [bug for bug in bugs if bug is not None and bug.explains_symptom(finding.trace, " ".join(symptom))]
-        return bugs.count(None) >= _VARIANTS or len(alike) >= _KNOWN_VARIANTS
+        return sum(cause.symptom == symptom for cause in (*self._all, *self._of_others)) >= _VARIANTS
 
     def add_if_new(self, finding: Finding, *, minimal: bool) -> Cause | None:
         """Record a confirmed difference. Return None if it repeats a known one."""

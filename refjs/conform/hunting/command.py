@@ -16,7 +16,6 @@ from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.internal_error import InternalError
 from refjs.conform.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
 from refjs.conform.link import TargetError
-from refjs.conform.redaction import Secrets
 from refjs.conform.report import format_count_with_noun
 from refjs.conform.reports import baseline
 from refjs.conform.reports.judgement import redact_failure
@@ -32,23 +31,26 @@ _BUDGET: Final = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?")
 _SECONDS: Final = (3600, 60, 1)
 _EXAMPLES: Final = """
 examples:
+  refjs conform hunt --start './new-server -c {config}' --control './old-server -c {config}'
   refjs conform hunt nats://127.0.0.1:4222 --budget 10m
   refjs conform hunt --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}' --budget 10m --html found.html
   refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
   refjs conform hunt --start 'nats-server -c {config}' --level clustering
 
-A hunt detects the server's levels and runs their vectors. It then plays
-random traces for most of the time, and generated cases for the rest.
-It uses only uniquely named streams, and deletes them afterwards. With
-{config} in the start command, it also starts clusters and operates them.
+A hunt detects the server's levels, and then plays random traces, generated
+cases and vectors. It uses only uniquely named streams, and deletes them
+afterwards. With {config} in the start command, it also operates clusters.
+
+With --control, a finding is a difference from the control. Without it, a
+finding is a difference from refjs, and most servers have some.
 
 exit codes:
-  0  the server behaves like refjs, or every deviation is excused by the
-     baseline or is a known nats-server bug that a trace found
-  1  the server deviates
+  0  passed: there is no finding, apart from those that the baseline excuses
+  1  failed: the server deviates
   2  usage error
   3  the server is unreachable or is not a NATS server
   5  refjs had an internal error; the reports hold the results so far
+  6  inconclusive: there is no finding, but too little was examined
 """
 
 
@@ -103,17 +105,23 @@ def run(args: argparse.Namespace, console: Console) -> int:
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
-    secrets = Secrets.from_target(args.url, args.start)
     minutes, seconds = divmod(int(args.budget), 60)
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"
     progress = Progress(activity)
 
     def report(finding: Deviation) -> None:
         with progress.paused():
-            print_finding_line(console, redact_failure(finding, secrets))
+            print_finding_line(console, redact_failure(finding, hunt.results.secrets))
         progress.update(description=f"{activity}, {format_count_with_noun(len(hunt.deviations), 'deviation')} so far")
 
-    hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)
+    hunt = Hunt(
+        url=args.url or "",
+        command=args.start or "",
+        control=args.control or "",
+        release=args.release or "",
+        seed=args.seed,
+        report=report,
+    )
     hunt.levels, hunt.strict, hunt.random_only = args.level, args.strict, args.random_only
     try:
         with progress:
@@ -129,16 +137,4 @@ def run(args: argparse.Namespace, console: Console) -> int:
         raise
     except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
         hunt.results.errors.append(InternalError.of("hunting", error))
-    code = print_summary_and_write_files(args, hunt.results, console, reproduce_findings)
-    new = f"{hunt.random:,} of them new random ones"
-    if hunt.played or hunt.clusters is None:
-        console.print(
-            f"Ran {format_count_with_noun(hunt.played, 'trace')} in addition to the vectors, {new}.", soft_wrap=True
-        )
-    if hunt.clusters is not None:
-        traces, actions = (
-            format_count_with_noun(hunt.clusters.traces, "trace"),
-            format_count_with_noun(hunt.clusters.actions, "action"),
-        )
-        console.print(f"Played {traces} with {actions} on clusters.", soft_wrap=True)
-    return code
+    return print_summary_and_write_files(args, hunt.results, console, reproduce_findings)

@@ -12,14 +12,18 @@ import secrets
 import time
 from abc import abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison
+from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.scripts import Need
-from refjs.conform.link import SocketLink, TargetError
+from refjs.conform.link import Link, SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
+from refjs.conform.paired_link import ON_CANDIDATE, ON_CONTROL, PairedLink
 from refjs.conform.traces.compare import ANY_TIME, Observations, normalize_recording
+from refjs.conform.traces.control import compare_with_control
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.normalize import said
@@ -106,9 +110,31 @@ class Target(NamedTuple):
     passed: Collection[str] = ()
     """The fields of a response whose differences count only if nothing else differs. A hunt adds to them."""
 
-    def with_owned_server(self, server: OwnedServer) -> Target:
-        """Return a copy that can restart and reconfigure ``server``."""
-        return self._replace(restart=make_restarter(server), reset=server.reset)
+    control: str = ""
+    """The URL of a server that is known to be good, on which each trace is played too."""
+
+    def with_owned_server(self, *servers: OwnedServer) -> Target:
+        """Return a copy that can restart and reconfigure the server, and the control if there is one."""
+
+        def reset() -> None:
+            for server in servers:
+                server.reset()
+
+        return self._replace(restart=make_restarter(*servers), reset=reset)
+
+    def open_link(self) -> Link:
+        """Return a link to the server, and to the control if there is one."""
+        return PairedLink(SocketLink(self.url), SocketLink(self.control)) if self.control else SocketLink(self.url)
+
+    def require_responsive(self) -> None:
+        """Raise ``TargetError`` unless the server and the control send data on a new connection."""
+        for url in filter(None, (self.url, self.control)):
+            require_server_responsive(url)
+
+    def make_scheduler(self, need: Need) -> Scheduler:
+        """Return a scheduler for traces with ``need``, which compares the server with the control if there is one."""
+        contrast = partial(compare_with_control, strict=self.strict, passed=self.passed)
+        return Scheduler(self.comparison(need), contrast if self.control else None)
 
     def comparison(self, need: Need) -> Comparison:
         """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
@@ -119,16 +145,17 @@ class Target(NamedTuple):
         return InSteps(self, InSteps.at_once, _FEWEST)
 
 
-def make_restarter(server: OwnedServer) -> Restarter:
-    """Return a function that performs a ``Restart`` step on ``server``.
+def make_restarter(*servers: OwnedServer) -> Restarter:
+    """Return a function that performs a ``Restart`` step on ``servers``.
 
-    The function raises ``TargetError`` if the server has crashed, because a restart would hide the crash.
+    The function raises ``TargetError`` if a server has crashed, because a restart would hide the crash.
     """
 
     def restart(step: Restart) -> None:
-        if server.crash_log() is not None:
+        if any(server.crash_log() is not None for server in servers):
             raise TargetError("The server crashed or hung before a planned restart.")
-        setups.perform_restart(server, step)
+        with ThreadPoolExecutor(len(servers)) as pool:
+            list(pool.map(partial(setups.perform_restart, step=step), servers))
 
     return restart
 
@@ -154,12 +181,12 @@ def require_server_responsive(url: str) -> None:
         link.close_all()
 
 
-def _generate_stream_name_prefix() -> str:
+def _generate_stream_name_prefix(*, on_control: bool = False) -> str:
     """Return a unique prefix for the names of a trace's streams on the tested server.
 
     The new prefix has the same length and sort order as the prefix that is used when the trace is played on refjs.
     """
-    return f"x0{secrets.token_hex(4)}"
+    return f"{ON_CONTROL if on_control else ON_CANDIDATE}{secrets.token_hex(4)}"
 
 
 def _wall_minus_monotonic_ns() -> Nanos:
@@ -172,8 +199,8 @@ class _Try(NamedTuple):
     name: str
     trace: Trace
     speed: int
-    evaluate: Evaluate
-    number: int
+    on_control: bool
+    number: int = 1
 
 
 class _Concurrent(Comparison):
@@ -187,15 +214,15 @@ class _Concurrent(Comparison):
 
     def __init__(self, target: Target, at_first: int, fewest: int) -> None:
         self._target = target
-        self._stage = Stage(SocketLink(target.url), _wall_minus_monotonic_ns())
-        self._tries: dict[str, _Try] = {}
+        self._stage = Stage(target.open_link(), _wall_minus_monotonic_ns())
+        self._tries: dict[str, tuple[_Try, Evaluate]] = {}
         self._room = float(at_first)
         self._fewest = fewest
         self._was_ever_slow = False
         self._begun = 0
 
     @abstractmethod
-    def _make_player_and_comparator(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+    def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
         """Return the object that plays ``trace`` and the function that compares the recorded replies with refjs."""
 
     @abstractmethod
@@ -207,7 +234,9 @@ class _Concurrent(Comparison):
         return bool(self._tries)
 
     def has_room(self, speed: int = FAST) -> bool:
-        return self._begun < _AT_A_TURN and len(self._stage) < self._room
+        """Slower plays mostly wait, so they have room of their own."""
+        alike = sum((tried.speed > FAST) == (speed > FAST) for tried, _ in self._tries.values())
+        return self._begun < _AT_A_TURN and alike < self._room
 
     def _adjust_concurrency(self, recording: Recording) -> None:
         """Adjust the number of concurrent traces to the load on the machine.
@@ -221,14 +250,15 @@ class _Concurrent(Comparison):
         else:
             self._room = min(self.at_once, self._room + (1 / self._room if self._was_ever_slow else 1))
 
-    def begin(self, trace: Trace, speed: int) -> str:
-        return self._start_trace("", trace, max(speed, FAST), 1)
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
+        return self._start_trace(_Try("", trace, max(speed, FAST), on_control))
 
-    def _start_trace(self, first: str, trace: Trace, speed: int, number: int) -> str:
+    def _start_trace(self, tried: _Try) -> str:
         self._begun += 1
-        performer, evaluate = self._make_player_and_comparator(trace, speed)
+        prefix = _generate_stream_name_prefix(on_control=tried.on_control)
+        performer, evaluate = self._make_player_and_comparator(tried.trace, tried.speed, prefix)
         name = self._stage.open_trace_connection(performer)
-        self._tries[name] = _Try(first or name, trace, speed, evaluate, number)
+        self._tries[name] = tried._replace(name=tried.name or name), evaluate
         return name
 
     def turn(self) -> Mapping[str, Finding | None]:
@@ -236,17 +266,22 @@ class _Concurrent(Comparison):
         ended = self._stage.advance_traces()
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
             # Report a server crash once, instead of as a difference in each running trace.
-            require_server_responsive(self._target.url)
+            self._target.require_responsive()
         findings: dict[str, Finding | None] = {}
         for name, recording in ended.items():
-            self._adjust_concurrency(recording)
-            tried = self._tries.pop(name)
-            finding = tried.evaluate(recording)
+            tried, evaluate = self._tries.pop(name)
+            finding = evaluate(recording)
+            if self._is_timing_telling(tried, finding):
+                self._adjust_concurrency(recording)
             if finding is not None and finding.inconclusive and tried.number < _TRIES:
-                self._start_trace(tried.name, tried.trace, tried.speed, tried.number + 1)
+                self._start_trace(tried._replace(number=tried.number + 1))
             else:
                 findings[tried.name] = finding
         return findings
+
+    def _is_timing_telling(self, _tried: _Try, _finding: Finding | None) -> bool:
+        """Return whether the timing of a finished play says anything about the load on the machine."""
+        return True
 
     def close(self) -> None:
         with suppress(TargetError):  # The server may already be down.
@@ -276,13 +311,22 @@ class InSteps(_Concurrent):
     """Plays traces that do not depend on time. Each step is sent after the replies to the previous step arrive."""
 
     at_once = 160
+    _latest: tuple[Trace, Observations] | None = None
 
     def _timing_shows_overload(self, recording: Recording) -> bool:
         return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
 
-    def _make_player_and_comparator(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
-        target = self._target
-        ours = target.expect(trace, target.profile)
+    def _is_timing_telling(self, tried: _Try, finding: Finding | None) -> bool:
+        return tried.speed == FAST and finding is None  # The other plays pause, or wait for a reply that never comes.
+
+    def _expect_replies(self, trace: Trace) -> Observations:
+        """Return the replies of refjs. The control's play of a trace directly follows the candidate's."""
+        if self._latest is None or self._latest[0] is not trace:
+            self._latest = trace, self._target.expect(trace, self._target.profile)
+        return self._latest[1]
+
+    def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
+        target, ours = self._target, self._expect_replies(trace)
 
         def evaluate(recording: Recording) -> Finding | None:
             expected, actual = said(ours), said(normalize_recording(recording))
@@ -294,15 +338,15 @@ class InSteps(_Concurrent):
             is_late = is_reply_too_late(trace, recording, found[0].lane)
             return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
 
-        return Pace(trace, _generate_stream_name_prefix(), ours, _PATIENCE[speed]), evaluate
+        return Pace(trace, prefix, ours, _PATIENCE[speed]), evaluate
 
 
 @final
 class _OnSchedule(Performer):
     """Sends each step of a trace at its scheduled time."""
 
-    def __init__(self, trace: Trace) -> None:
-        self.player = Player(trace, _generate_stream_name_prefix(), checks=True)
+    def __init__(self, trace: Trace, prefix: str) -> None:
+        self.player = Player(trace, prefix, checks=True)
 
     def next_bytes_to_send(self, now: Nanos) -> bytes:
         return self.player.start_next_step(now) if now >= self.player.next_step_time() else b""
@@ -319,9 +363,10 @@ def _compare_slowed_trace(
         recording,
         factor,
         target.profile,
-        jitter=jitter,
+        jitter=jitter and not target.control,  # The rounds on both servers show whether a difference is a race.
         strict=target.strict,
         passed=target.passed,
+        masks=not target.control,
     )
     return finding and finding._replace(trace=trace)
 
@@ -335,7 +380,7 @@ class InTime(_Concurrent):
     def _timing_shows_overload(self, recording: Recording) -> bool:
         return recording.late > self._target.factors[FAST] * _LATENESS
 
-    def _make_player_and_comparator(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+    def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
         factor = self._target.factors[speed]
 
         def evaluate(recording: Recording) -> Finding | None:
@@ -345,14 +390,14 @@ class InTime(_Concurrent):
             finding = _compare_slowed_trace(self._target, trace, speed, recording, jitter=not late)
             return finding and finding._replace(inconclusive=late)
 
-        return _OnSchedule(scale_trace_times(trace, factor)), evaluate
+        return _OnSchedule(scale_trace_times(trace, factor), prefix), evaluate
 
 
 def play_without_comparing(
     target: Target, traces: Sequence[Trace], prefixes: Sequence[str] = (), timeouts: int = TIMEOUTS
 ) -> list[Recording]:
     """Play ``traces`` together without comparing the replies. Raise ``TargetError`` if the server fails meanwhile."""
-    link, prefixes = SocketLink(target.url), prefixes or [_generate_stream_name_prefix() for _ in traces]
+    link, prefixes = target.open_link(), prefixes or [_generate_stream_name_prefix() for _ in traces]
     try:
         recordings = play(
             link,
@@ -367,7 +412,7 @@ def play_without_comparing(
     finally:
         link.close_all()
     if any(LOST in each.errors for each in recordings):
-        require_server_responsive(target.url)
+        target.require_responsive()
     if target.reset is not None and any(map(setups_of, traces)):
         target.reset()
     return recordings
@@ -389,8 +434,8 @@ class Interrupted(Comparison):
     def has_room(self, speed: int = FAST) -> bool:
         return speed != FAST or len(self._next) < _WAITING
 
-    def begin(self, trace: Trace, speed: int) -> str:
-        prefix = _generate_stream_name_prefix()
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
+        prefix = _generate_stream_name_prefix(on_control=on_control)
         self._next[prefix] = trace, speed
         return prefix
 
@@ -453,12 +498,12 @@ class _WithUntimed(Comparison):
             return self._untimed is None or self._untimed.has_room(speed)
         return self._slow.has_room(speed)
 
-    def begin(self, trace: Trace, speed: int) -> str:
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
         if speed != UNTIMED:
-            return self._slow.begin(trace, speed)
+            return self._slow.begin(trace, speed, on_control=on_control)
         if self._untimed is None:
             self._untimed = InSteps(self._target, InSteps.at_once, _FEWEST)
-        return self._MARK + self._untimed.begin(trace, speed)
+        return self._MARK + self._untimed.begin(trace, speed, on_control=on_control)
 
     def turn(self) -> Mapping[str, Finding | None]:
         restarts = isinstance(self._slow, Interrupted)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
@@ -86,6 +87,8 @@ def _replace_main_failure(finding: Deviation, failure: Deviation) -> Deviation:
 
 
 def _try_reproduction(finding: Deviation, results: Results, url: str | None, start: str | None) -> Deviation:
+    if time.monotonic() > results.deadline and finding.test is None:  # A trace's difference has been confirmed.
+        return finding
     with catch_and_record_errors(results.errors, f"reproducing {finding.id}"), suppress(TargetError):
         test = reproduce_call_argument(finding, results.release)
         if test is not None:

@@ -11,8 +11,9 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec.structs import replace
 
+from refjs.conform.control_counts import Counts, Side
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, play_without_comparing, require_server_responsive
-from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
+from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.hunting.symptoms import features_of_steps
@@ -43,6 +44,16 @@ class Culprit(NamedTuple):
         return shrink_while_failing(
             self.trace, lambda trace: not is_over() and _play_and_detect_crash(server, self.play, [trace])
         )
+
+
+def count_crashes(culprit: Culprit, candidate: OwnedServer, control: OwnedServer, side: Side) -> Counts:
+    """Play a trace that has crashed one server on both in rounds. ``side`` is the server that did not crash."""
+    counts = Counts(side, 0, 0, 0)
+    while not counts.rounds or counts.needs_round:
+        crashed = [_play_and_detect_crash(each, culprit.play, [culprit.trace]) for each in (candidate, control)]
+        on_candidate, on_control = (each != counts.is_fix for each in crashed)
+        counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
+    return counts
 
 
 def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Culprit | None:
@@ -137,9 +148,8 @@ def play_ignoring_differences(target: Target, traces: Sequence[Trace]) -> None:
         yield Batch(traces)
 
     target = target._replace(factors=UNSTRETCHED, at_first=len(traces))
-    with closing(
-        Scheduler(target.comparison(max(map(restart_or_timing_requirement, traces), key=list(Need).index)))
-    ) as scheduler:
+    need = max(map(restart_or_timing_requirement, traces), key=list(Need).index)
+    with closing(target.make_scheduler(need)) as scheduler:
         scheduler.run(iter([play_once()]))
 
 

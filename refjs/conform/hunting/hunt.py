@@ -1,7 +1,7 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt runs the vectors first. It then starts search processes, which play random traces and generated cases: one
-without timers, one with timers and three with restarts. One more process operates whole clusters.
+A hunt starts search processes, which play random traces and generated cases: one without timers, one with timers and
+three with restarts. One more process operates whole clusters. Meanwhile, the hunt's own process runs the vectors.
 """
 
 from __future__ import annotations
@@ -38,18 +38,20 @@ from refjs.conform.hunting.cluster_search import (
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
+from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import Operated, run_vectors_for_verdicts, split_into_sample_and_rest
 from refjs.conform.internal_error import InternalError, catch_and_record_errors
-from refjs.conform.levels import Level
+from refjs.conform.levels import Level, needs_global_subjects
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import redacted_target_name
 from refjs.conform.report import format_count_with_noun
 from refjs.conform.reports import failures
+from refjs.conform.reports.coverage import Searched
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.results import Results
-from refjs.conform.run import Outcome, Report
+from refjs.conform.run import Outcome, Report, Verdict
 from refjs.conform.selection import Selection
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
@@ -70,6 +72,10 @@ _CLUSTER_SECONDS: Final = 120.0
 _CLUSTERS_PER_CORE: Final = 5
 """The number of clusters for each CPU core if no other search runs. Otherwise, each core gets one cluster."""
 _CLUSTERS_MAX: Final = 24
+_REPRODUCING_SHARE: Final = 0.08
+_REPRODUCING_MAX: Final = 45.0
+"""The share of the budget that is kept for the reproductions, and its maximum in seconds."""
+_VECTORS_AT_ONCE: Final = 200
 _REASONS_SHOWN: Final = 3
 _NEWS_MAX: Final = 2_000
 """The number of bytes that fit into any pipe that is ready for writing."""
@@ -92,6 +98,8 @@ class Hunt:
     release: str
     seed: int
     report: Callable[[Deviation], None]
+    control: str = ""
+    """The command that starts a server that is known to be good. Only differences from that server are findings."""
     levels: Sequence[Level] = ()
     """The levels to test. By default, every level that the server has is tested."""
     strict: bool = False
@@ -107,7 +115,7 @@ class Hunt:
     """Every confirmed difference in a trace, before known bugs are recognised and the others are grouped."""
     played: int = 0
     random: int = 0
-    """The number of random traces. ``played`` also counts generated cases and the runs that confirm and shrink."""
+    """The number of random traces that were examined. ``played`` counts every play, also to confirm and shrink."""
     clusters: ClustersDone | None = None
     """The numbers of traces and actions that clusters have played, if the hunt operated any."""
     cpu_seconds: float = 0.0
@@ -116,6 +124,7 @@ class Hunt:
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)
     _passes: Passes | None = None
+    _vector_control: VectorControl | None = None
     _caught: dict[Connection, list[Trace]] = field(default_factory=dict)
     """The trace of each difference that a search has sent, in order of arrival."""
     _running: dict[Connection, str] = field(default_factory=dict)
@@ -131,25 +140,39 @@ class Hunt:
 
     def __post_init__(self) -> None:
         self.results.url, self.results.start = self.url or None, self.command or None
+        self.results.control = self.control or None
+        if self.control:
+            self._vector_control = VectorControl(
+                lambda entries: run_vectors_for_verdicts(self.url or None, self.command or None, entries, self.release),
+                lambda entries: run_vectors_for_verdicts(None, self.control, entries, self.release),
+                self.results.fixes,
+            )
 
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
-        entries = self._detect_levels_and_select_vectors()
-        if self.random_only:
-            entries = []
-        else:
-            sample, others = split_into_sample_and_rest(entries, owned=bool(self.command))
-            self._run_non_restart_vectors(sample, whole=False)
-            self._run_non_restart_vectors(others, whole=True)
-        end = max(self._began + seconds, time.monotonic() + _LEAST)
+        self.results.deadline = self._began + seconds
+        entries, decided = self._detect_levels_and_select_vectors()
+        entries = [] if self.random_only else entries
         operated = Operated(self.url, self.command, self.release, entries if self.command else ())
+        if self.control and not (operated.apart and OwnedServer(self.control).takes_address):
+            raise TargetError("With a control, each start command needs {config}, or both {port} and {store}.")
         self._location = url_with_port_placeholder(self.url) if self.command and operated.apart else self.url
+        # Without a control, the reproductions run afterwards.
+        end = self._began + seconds - (0 if self.control else min(_REPRODUCING_SHARE * seconds, _REPRODUCING_MAX))
         searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
-                self._search_in_parallel(searches, operated, end)
+                self._start_searches(searches, max(end, time.monotonic() + _LEAST))
+            self._record_outcomes(decided, whole=False)
+            # A vector with global subjects would capture the messages of the searches on the same server.
+            last = [each for each in entries if not self.command and needs_global_subjects(each.vector)]
+            self._run_plain_vectors(searches, [each for each in entries if not any(each is one for one in last)])
+            if operated.apart:
+                self._finish_searches(searches, operated, max(end, self._began + _LEAST))
             else:
-                self._search_sequentially(searches, operated, end)
+                self._search_sequentially(searches, operated, max(end, time.monotonic() + _LEAST))
+            self._stop_searches(searches)
+            self._run_non_restart_vectors(last, whole=True)
         finally:
             self._stop_searches(searches)
             self._record_outcomes(operated.close_and_skip_remaining())
@@ -175,31 +198,40 @@ class Hunt:
             for connection, process in searches.items():
                 connection.close()
                 process.join()
+            searches.clear()
 
-    def _detect_levels_and_select_vectors(self) -> list[Entry]:
-        """Detect the server's levels, and return the vectors that remain to be run."""
+    def _detect_levels_and_select_vectors(self) -> tuple[list[Entry], list[Outcome]]:
+        """Detect the server's levels. Return the vectors that remain to be run, and the outcomes of the others."""
         survey = detect_server_levels(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split_pending_and_decided(corpus.load_vectors())
         self._selection, self.release = survey.tests_worth_running, survey.profile.checked_as
         self.results.verdicts = survey.merge_outcomes(
             Report(redacted_target_name(self.url, self.command), survey.profile, []), ()
         )
-        self._record_outcomes(decided, whole=False)
-        return entries
+        return entries, decided
 
-    def _search_in_parallel(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
-        """Run all search processes in parallel, each on its own server if there is a start command."""
+    def _start_searches(self, searches: dict[Connection, BaseProcess], end: float) -> None:
+        """Start all search processes, each on its own server if there is a start command."""
         self._start_search_process(searches, Need.NOTHING, end)
         self._start_search_process(searches, Need.TIME, end, share=_TIMED_SHARE)
         self._start_cluster_search(searches, end)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
                 self._start_search_process(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
-            while len(operated) and time.monotonic() < end:
-                began = time.monotonic()
-                self._run_restart_vector_batch(operated)
-                # Give the searches as much time as the last batch of restart vectors took.
-                self._receive_search_messages(searches, 2 * time.monotonic() - began)
+
+    def _run_plain_vectors(self, searches: dict[Connection, BaseProcess], entries: Sequence[Entry]) -> None:
+        """Run the vectors that do not restart the server, and read the searches' results between the batches."""
+        sample, others = split_into_sample_and_rest(entries, owned=bool(self.command))
+        batches = [sample, *(others[at : at + _VECTORS_AT_ONCE] for at in range(0, len(others), _VECTORS_AT_ONCE))]
+        for batch in batches:
+            self._run_non_restart_vectors(batch, whole=batch is batches[-1])
+            self._receive_search_messages(searches, 0)
+
+    def _finish_searches(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
+        """Run the vectors that restart a server, and wait for the searches."""
+        while len(operated) and time.monotonic() < end:
+            self._run_restart_vector_batch(operated)
+            self._receive_search_messages(searches, 0)
         self._receive_search_messages(searches, end + _GRACE)
 
     def _search_sequentially(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
@@ -215,7 +247,14 @@ class Hunt:
 
     def _run_non_restart_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
         """Run test vectors that do not restart or reconfigure the server. ``whole`` is True for the last batch."""
-        report = run_vectors_for_verdicts(self.url or None, self.command or None, entries, self.release or None)
+        if not entries:
+            return
+        run = partial(run_vectors_for_verdicts, self.url or None, self.command or None, release=self.release or None)
+        report = run(entries)
+        failed = [each.entry for each in report.outcomes if each.verdict is Verdict.FAILED]
+        if failed and self._running and not self.control and not report.lost:  # The searches can delay a reply.
+            again = {id(each.entry): each for each in run(failed).outcomes if each.verdict is Verdict.PASSED}
+            report.outcomes = [again.get(id(each.entry), each) for each in report.outcomes]
         self.release = report.profile.checked_as
         verdicts = self.results.verdicts
         assert verdicts is not None
@@ -242,9 +281,11 @@ class Hunt:
         """Record verdicts. Unless ``whole`` is set, too few vectors have run to show that a feature is missing."""
         verdicts = self.results.verdicts
         if verdicts is not None and outcomes:
-            verdicts.outcomes += outcomes
+            control = self._vector_control
+            verdicts.outcomes += outcomes if control is None else control.judge_outcomes(outcomes, finds_fixes=False)
             self._passes = Passes(verdicts)
-            self._of_vectors = [each for each in failures.of_vectors(verdicts, {}) if whole or not each.missing]
+            found = failures.of_vectors(verdicts, {}) if control is None else control.list_regressions(verdicts, {})
+            self._of_vectors = [each for each in found if whole or not each.missing]
             self._regroup_and_report_findings()
 
     def _regroup_and_report_findings(self) -> None:
@@ -279,7 +320,8 @@ class Hunt:
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
         )
         task = task._replace(random_only=self.random_only, cores=share * (os.cpu_count() or 1))
-        self._spawn_process(searches, partial(search, task), need.description)
+        self._spawn_process(searches, partial(search, task._replace(control=self.control)), need.description)
+        self.results.searches.append(Searched(need.description, need.traces_for_a_pass))
 
     def _start_cluster_search(self, searches: dict[Connection, BaseProcess], end: float) -> None:
         """Start the search that operates clusters, or say why it does not run."""
@@ -343,7 +385,8 @@ class Hunt:
             case Stopped():
                 self.results.untried.append(f"The search {message.need.description} ended early. {message.reason}")
             case Untried():
-                self.results.untried.append(message.text)
+                notes = self.results.doubts if message.is_doubt else self.results.untried
+                notes += [] if message.text in notes else [message.text]
             case Caught(need, finding, case, minimal):
                 self.differences.append(finding)
                 self._caught.setdefault(connection, []).append(finding.trace)
@@ -351,11 +394,9 @@ class Hunt:
                     self._record_difference(
                         finding, failures.failures_from_trace_finding(finding, case, needs=need.value, minimal=minimal)
                     )
-            case Fatal(need, reason, trace, log, suspects):
-                self._of_traces.append(
-                    failures.failure_from_crash(trace, reason, log, needs=need.value, suspects=suspects)
-                )
-                self._regroup_and_report_findings()
+            case Fatal(need, reason, trace, log, suspects, counts):
+                crash = failures.failure_from_crash(trace, reason, log, needs=need.value, suspects=suspects)
+                self._record_failures([replace(crash, counts=counts)])
             case Done():
                 del self._running[connection]
                 self._record_search_totals(message, self._caught.pop(connection, []))
@@ -366,6 +407,7 @@ class Hunt:
         if isinstance(message, ClustersDone):
             del self._running[connection]
             self.clusters = message
+            self.results.searches.append(Searched("on clusters", 1, message.traces, message.traces, message.traces))
             self.cpu_seconds += message.cpu_seconds
             for reason, count in message.abandoned.most_common(_REASONS_SHOWN):
                 if count:
@@ -379,14 +421,18 @@ class Hunt:
             self._of_traces.append(message.failure)
             self._regroup_and_report_findings()
 
-    def _record_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
-        bug = known_bugs.find_matching_bug(finding, is_shrunk=found[0].minimal)
-        if bug is None:
+    def _record_failures(self, found: Sequence[Deviation]) -> None:
+        """Record the failures of one trace."""
+        if found[0].counts is not None and found[0].counts.is_fix:
+            self.results.fixes += found
+        else:
             self._of_traces += found
             self._regroup_and_report_findings()
-            return
-        if not found[0].minimal:  # A long trace matches many bugs by chance.
-            self._dropped[Dropped.UNSHRUNK] += 1
+
+    def _record_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
+        bug = known_bugs.find_matching_bug(finding, is_shrunk=True) if found[0].minimal and not self.control else None
+        if bug is None:
+            self._record_failures(found)
             return
         new = replace(found[0], id=f"known-{bug.id}", known=bug.describe(), seconds=self._elapsed_seconds())
         candidates = sorted([*self.results.known, new], key=lambda each: -len(each.earlier))
@@ -397,6 +443,9 @@ class Hunt:
         self.cpu_seconds += done.cpu_seconds
         self._dropped.update(done.dropped)
         self.passed |= done.passed
+        undecided = done.unconfirmed + done.abandoned + done.dropped.get(Dropped.BUSY, 0)
+        searched = Searched(done.need.description, done.need.traces_for_a_pass, done.examined, done.random, done.played)
+        self.results.searches.append(searched._replace(undecided=undecided))
         self.results.random_traces.append({"need": done.need.name, "part": done.part.name, "count": done.random})
         explains = dict(zip(map(id, caught), done.explains, strict=False))
         self._of_traces = [

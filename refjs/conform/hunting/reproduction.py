@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 from refjs.conform import vector
 from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
+from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.cluster_search import ClusterPlayer
@@ -77,13 +78,21 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
     parser = argparse.ArgumentParser(description="Check a NATS server for one bug.")
     parser.add_argument("url", nargs="?", metavar="URL", help=f"the server's address (default: {_DEFAULT_URL})")
     parser.add_argument("--start", metavar="COMMAND", help="start the server with COMMAND, as in refjs conform run")
+    parser.add_argument("--control", metavar="COMMAND", help="also start a good server, and compare repeated plays")
     args = parser.parse_args(arguments)
+    url = args.url or (None if args.start else _DEFAULT_URL)
     try:
-        result, text, log = run_reproduction_once(test, args.url or (None if args.start else _DEFAULT_URL), args.start)
+        result, text, log = run_reproduction_once(test, url, args.start)
+        if args.control is not None:
+            result, text, log = _repeat_with_control(test, url, args.start, args.control, Attempt(result, text, log))
         code = int(result)
     except TargetError as error:
         code, text, log = UNREACHABLE, str(error), None
-    lines = Secrets.from_target(args.url, args.start).redact(f"{text}\n{log or ''}").splitlines()
+    lines = (
+        Secrets.from_target(args.url, f"{args.start or ''} {args.control or ''}")
+        .redact(f"{text}\n{log or ''}")
+        .splitlines()
+    )
     sys.stdout.write("".join(f"{escape_control_chars(line)}\n" for line in lines))
     return code
 
@@ -93,6 +102,26 @@ def run_reproduction_once(test: Mapping[str, Any], url: str | None, start: str |
     if "cluster" in test:
         return _reproduce_in_cluster(test, url, start)
     return _reproduce_vector(test, url, start) if "vector" in test else _reproduce_trace(test, url, start)
+
+
+def _repeat_with_control(
+    test: Mapping[str, Any], url: str | None, start: str | None, control: str, first: Attempt
+) -> Attempt:
+    """Run a reproduction on both servers in rounds. ``first`` is the result of its first run on the candidate."""
+    if first.result is not Result.SHOWN:
+        return first
+
+    def is_shown(url: str | None, start: str | None) -> bool:
+        return run_reproduction_once(test, url, start).result is Result.SHOWN
+
+    counts = Counts(Side.CONTROL, 1, is_shown(None, control))
+    while counts.needs_round:
+        counts = counts.add_round(on_candidate=is_shown(url, start), on_control=is_shown(None, control))
+    if counts.is_proven:
+        return first._replace(text=f"{first.text} {counts.describe()}")
+    if counts.control == counts.candidate:
+        return Attempt(Result.CORRECT, f"The control does the same. {first.text}")
+    return Attempt(Result.UNDECIDED, f"The difference may be a matter of chance. {counts.describe()}")
 
 
 def _classify_reproduction_result(test: Mapping[str, Any], found: Sequence[Deviation], *, is_complete: bool) -> Attempt:

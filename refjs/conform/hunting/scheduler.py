@@ -2,7 +2,7 @@
 
 A task is a generator that yields a ``Batch`` of traces, receives the differences that those traces revealed, and
 decides which traces to play next. The ``Scheduler`` plays the traces of all tasks concurrently, because a trace spends
-most of its time waiting.
+most of its time waiting. With a control, each trace is played on both servers, and a task receives their difference.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
 
-from refjs.conform.hunting.symptoms import Signature, difference_signature, features_of_steps
+from refjs.conform.hunting.symptoms import Signature, difference_signature, features_of_steps, has_symptom
+from refjs.conform.traces.control import has_candidate_behaviour
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
@@ -28,6 +29,8 @@ two speeds of its own. ``URGENT`` is like ``FAST``, but does not wait for new tr
 of the steps.
 """
 _PAUSE: Final = 0.05
+_NEW_EVERY: Final = 4
+"""A new task starts after at most this many plays of running tasks, so that shrinking cannot starve the search."""
 
 
 class Batch(NamedTuple):
@@ -35,8 +38,12 @@ class Batch(NamedTuple):
 
     traces: Sequence[Trace]
     speed: int = FAST
+    is_separate: bool = False
+    """Whether the task receives the candidate's and then the control's difference from refjs, for each trace."""
 
 
+Contrast: TypeAlias = Callable[[Finding | None, Finding | None], Finding | None]
+"""A function that compares a play on the candidate with one on the control."""
 _Result = TypeVar("_Result")
 Task: TypeAlias = Generator[Batch, Sequence[Finding | None], _Result]
 
@@ -47,7 +54,7 @@ class Comparison(Protocol):
     def has_room(self, speed: int = FAST) -> bool:
         """Return whether another trace may start at ``speed``."""
 
-    def begin(self, trace: Trace, speed: int) -> str:
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
         """Start playing a trace, and return the key that identifies the trace in the results of ``turn()``."""
 
     def turn(self) -> Mapping[str, Finding | None]:
@@ -73,6 +80,19 @@ def confirm_difference(trace: Trace, speeds: Sequence[int]) -> Task[Finding | No
     return finding if symptoms[-1] == symptoms[-2] else finding._replace(inconclusive=True)
 
 
+def count_plays(trace: Trace, symptom: Signature, speed: int, contrast: Contrast) -> Task[Finding | None]:
+    """Play ``trace`` on both servers in separate rounds, and return its difference if the counts prove it."""
+    found = contrast(*(yield Batch([trace], speed, is_separate=True)))
+    if not has_symptom(found, symptom) or found.counts is None:
+        return None
+    counts = found.counts
+    while counts.needs_round:
+        plays = yield Batch([trace], speed, is_separate=True)
+        on_candidate, on_control = (has_candidate_behaviour(found, each) for each in plays)
+        counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
+    return found._replace(counts=counts) if counts.is_proven else None
+
+
 @final
 class _Job:
     """A batch of traces that is being played, and the task that waits for the results."""
@@ -81,14 +101,20 @@ class _Job:
         self.task = task
         self.batch = batch
         self.findings: dict[int, Finding | None] = {}
+        self.skipped: set[int] = set()
 
 
 @final
 class Scheduler:
-    """Plays the traces that tasks request, using one ``Comparison``. ``played`` counts the finished traces."""
+    """Plays the traces that tasks request, using one ``Comparison``. ``contrast`` is given if that has a control."""
 
-    def __init__(self, comparison: Comparison) -> None:
+    def __init__(self, comparison: Comparison, contrast: Contrast | None = None) -> None:
         self.played = 0
+        """The number of finished plays, without those on the control."""
+        self.abandoned = 0
+        """The number of traces whose play a failure of the server has cut short."""
+        self.contrast = contrast
+        self._servers = 1 if contrast is None else 2
         self._comparison = comparison
         self._waiting: deque[tuple[_Job, int]] = deque()
         self._playing: dict[str, tuple[_Job, int]] = {}
@@ -105,26 +131,38 @@ class Scheduler:
         must_wait: Callable[[], bool] = lambda: False,
     ) -> None:
         """Run ``tasks`` until all have finished or ``is_over`` returns True. No task starts while ``must_wait``."""
-        has_more = True
+        has_more, turns = True, 0
         while not is_over():
-            while self._comparison.has_room(self._waiting[0][0].batch.speed if self._waiting else FAST):
-                if self._waiting:
+            while True:
+                if self._waiting and self._comparison.has_room(self._waiting[0][0].batch.speed):
                     self._start_trace(*self._waiting.popleft())
-                elif must_wait():
+                    turns += 1
+                    if turns % _NEW_EVERY:
+                        continue
+                if not has_more or not self._comparison.has_room(FAST) or must_wait():
                     break
-                elif (task := next(tasks, None)) is not None:
-                    self.resume_task(task)
-                else:
-                    has_more = False
-                    break
+                task = next(tasks, None)
+                has_more = task is not None
+                if task is not None:
+                    self._start_new_task(task)
             if not self._playing:
-                if not has_more:
+                if not has_more and not self._waiting:
                     return
-                time.sleep(_PAUSE)
+                time.sleep(0 if self._waiting else _PAUSE)
                 continue
             for name, finding in self._comparison.turn().items():
-                self.played += 1
-                self._record_result_and_resume(*self._playing.pop(name), finding)
+                job, index = self._playing.pop(name)
+                self.played += index % self._servers == 0
+                self._record_result_and_resume(job, index, finding)
+
+    def _start_new_task(self, task: Task[None]) -> None:
+        """Start a task, and play its first trace ahead of the traces that wait."""
+        waiting, self._waiting = self._waiting, deque()
+        self.resume_task(task)
+        new, self._waiting = self._waiting, waiting
+        for _ in range(min(len(new), self._servers)):
+            self._start_trace(*new.popleft())
+        self._waiting += new
 
     def resume_task(self, task: Task[None], findings: Sequence[Finding | None] | None = None) -> None:
         """Start or resume ``task``, and queue the next batch of traces that the task yields.
@@ -137,11 +175,12 @@ class Scheduler:
             return
         # Confirming and shrinking go before new traces.
         queue = self._waiting.extend if job.batch.speed == FAST else self._waiting.extendleft
-        queue((job, index) for index in range(len(job.batch.traces)))
+        queue((job, index) for index in range(len(job.batch.traces) * self._servers))
 
     def running(self) -> Sequence[Trace]:
         """Return the traces that have started and not ended."""
-        return [job.batch.traces[index] for job, index in self._playing.values()]
+        plays = {(id(job), index // self._servers): job for job, index in self._playing.values()}
+        return [job.batch.traces[position] for (_, position), job in plays.items()]
 
     def recover(self, comparison: Comparison, fatal: Trace | None) -> None:
         """Continue with a new ``comparison`` after a server failure.
@@ -153,8 +192,9 @@ class Scheduler:
         self._comparison = comparison
         playing, self._playing = list(self._playing.values()), {}
         if fatal is None:
+            self.abandoned += sum(index % self._servers == 0 for _, index in playing)
             for job, index in playing:
-                self._record_result_and_resume(job, index, None)
+                self._skip_trace(job, index)
         else:
             self.skip_similar_to_crash(fatal)
             self._waiting += playing
@@ -168,13 +208,23 @@ class Scheduler:
         self._comparison.close()
 
     def _start_trace(self, job: _Job, index: int) -> None:
-        trace = job.batch.traces[index]
+        position, on_control = divmod(index, self._servers)
+        trace = job.batch.traces[position]
         if self._fatal and any(map(features_of_steps(trace.steps).issuperset, self._fatal)):
-            self._record_result_and_resume(job, index, None)
+            self._skip_trace(job, index)
         else:
-            self._playing[self._comparison.begin(trace, job.batch.speed)] = (job, index)
+            self._playing[self._comparison.begin(trace, job.batch.speed, on_control=on_control > 0)] = (job, index)
+
+    def _skip_trace(self, job: _Job, index: int) -> None:
+        job.skipped.add(index // self._servers)
+        self._record_result_and_resume(job, index, None)
 
     def _record_result_and_resume(self, job: _Job, index: int, finding: Finding | None) -> None:
         job.findings[index] = finding
-        if len(job.findings) == len(job.batch.traces):
-            self.resume_task(job.task, [job.findings[each] for each in sorted(job.findings)])
+        if len(job.findings) < len(job.batch.traces) * self._servers:
+            return
+        # A play on one server proves nothing if the other one was skipped.
+        found = [None if at // self._servers in job.skipped else job.findings[at] for at in sorted(job.findings)]
+        if self.contrast is not None and not job.batch.is_separate:
+            found = list(map(self.contrast, found[::2], found[1::2]))
+        self.resume_task(job.task, found)

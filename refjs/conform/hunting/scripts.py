@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, unique
 from itertools import count, zip_longest
 from operator import itemgetter
 from random import Random
 from typing import Final, final
 
-from refjs.conform.families import FAMILIES, hunted
 from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, Generated, generate_trace
@@ -38,6 +37,11 @@ class Need(Enum):
     def description(self) -> str:
         """The words that tell these tests from the others, such as ``with restarts``."""
         return {"": "without timers", "time": "with timers", "restart": "with restarts"}[self.value]
+
+    @property
+    def traces_for_a_pass(self) -> int:
+        """The number of such traces that a hunt must examine in order to pass."""
+        return 100 if self is Need.NOTHING else 20
 
 
 @unique
@@ -71,20 +75,30 @@ def select_generated_cases(need: Need, profile: Profile, seed: int, part: Part =
     Cases for different rules alternate, so that even a short search covers every rule. The cases with unusual inputs
     alternate with the far more numerous ordinary ones, because they resemble no vector.
     """
+    for chosen in build_generated_cases(need, profile, seed, part):
+        yield from chosen
+
+
+def build_generated_cases(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Sequence[Case]]:
+    """Do the seconds of work of ``select_generated_cases`` in small steps. Only the last step yields any case."""
+    from refjs.conform.families import FAMILIES, hunted  # noqa: PLC0415 - the first random trace need not wait for it
+
     ordinary = () if part is Part.SETUPS else (*FAMILIES, hunted.audits.cases)
     unusual = hunted.CONFIGURING if part is Part.SETUPS else [each for each in hunted.FAMILIES if each not in ordinary]
     orders: list[list[Case]] = []
     for families in (unusual, ordinary):
-        needed = (case for family in families for case in family() if restart_or_timing_requirement(case.trace) is need)
-        cases = [
-            case for case in needed if part.includes_trace(case.trace) and is_trace_applicable(case.trace, profile)
-        ]
+        cases: list[Case] = []
+        for case in (case for family in families for case in family()):
+            is_needed = restart_or_timing_requirement(case.trace) is need and part.includes_trace(case.trace)
+            if is_needed and is_trace_applicable(case.trace, profile):
+                cases.append(case)
+            yield ()
         Random(seed).shuffle(cases)  # noqa: S311 - not a secret
         orders.append(
             _interleave_by_kind(_interleave_by_kind(cases, lambda case: case.title), lambda case: case.rules[0])
         )
     chosen = [case for pair in zip_longest(*orders) for case in pair if case is not None]
-    yield from _batch_by_restarts_and_duration(chosen) if need is Need.RESTARTS else chosen
+    yield _batch_by_restarts_and_duration(chosen) if need is Need.RESTARTS else chosen
 
 
 def _batch_by_restarts_and_duration(chosen: Iterable[Case]) -> list[Case]:

@@ -8,17 +8,18 @@ import sys
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, suppress
 from functools import cache, partial
 from itertools import islice, takewhile
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, TypeAlias, final
 
+from refjs.conform.control_counts import Counts, Side
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
-from refjs.conform.hunting.fatal import CulpritShrinker, find_fatal_trace
+from refjs.conform.hunting.fatal import CulpritShrinker, count_crashes, find_fatal_trace
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, select_generated_cases
+from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, build_generated_cases
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
@@ -48,6 +49,8 @@ _TIMED_AT_FIRST: Final = 64
 """The number of timed traces that start together. A random trace waits for much longer than a generated case."""
 _HEAD_START: Final = 10.0
 """The CPU seconds that do not count towards a search's share. It needs several to build its generated cases."""
+_BUILDING_SECONDS: Final = 0.02
+"""How long a search works on its generated cases after each random trace, until they are complete."""
 _WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
 
 
@@ -70,6 +73,8 @@ class Search(NamedTuple):
     random_only: bool = False
     cores: float = 1.0
     """The share of a core above which the search starts no new traces."""
+    control: str = ""
+    """The command that starts the control, or an empty string if the server is compared with refjs."""
 
 
 class Caught(NamedTuple):
@@ -90,6 +95,8 @@ class Fatal(NamedTuple):
     log: str = ""
     suspects: Sequence[Trace] = ()
     """The traces that were running, if ``trace`` is None."""
+    counts: Counts | None = None
+    """The plays on both servers. In a probable fix, it is the control that has crashed."""
 
 
 class Stopped(NamedTuple):
@@ -100,9 +107,11 @@ class Stopped(NamedTuple):
 
 
 class Untried(NamedTuple):
-    """A message that says which cases the server cannot be configured for, and why."""
+    """A message that says what was not examined, and why."""
 
     text: str
+    is_doubt: bool = False
+    """Whether the hunt cannot pass because of this."""
 
 
 class Done(NamedTuple):
@@ -122,7 +131,9 @@ class Done(NamedTuple):
     dropped: Mapping[Dropped, int] = {}
     """The number of other differences that were not reported, by reason."""
     random: int = 0
-    """The number of random traces that were started."""
+    """The number of random traces that were examined."""
+    examined: int = 0
+    abandoned: int = 0
     passed: frozenset[str] = frozenset()
     """The response fields whose differences the search looked past."""
     cpu_seconds: float = 0.0
@@ -164,24 +175,29 @@ class Searcher:
         self._causes = Causes()
         self._shrinker = CulpritShrinker(task.command, task.url, self._is_timed_out_or_orphaned)
         self._generated: deque[Case] = deque()
-        self._played = self._errors = self._unconfirmed = self._random = 0
-        self._dropped: Mapping[Dropped, int] = {}
+        self._building: Iterator[Sequence[Case]] | None = None
+        self._errors = 0
+        self._done = Done(task.need, 0, (), 0, 0, task.part)
+        self._control: OwnedServer | None = None
 
     def run(self) -> None:
         """Search until the time is up."""
         task = self._task
         try:
-            with OwnedServer(task.command, task.url or None) if task.command else nullcontext() as server:
+            with ExitStack() as stack:
+                server = stack.enter_context(OwnedServer(task.command, task.url or None)) if task.command else None
+                self._control = stack.enter_context(OwnedServer(task.control)) if task.control else None
                 self._run_search(server)
         except TargetError as error:
             self._send(Stopped(task.need, str(error)))
         except Exception as error:  # noqa: BLE001 (the parent reports it)
             self._send_error_to_parent(error)
         finally:  # This also runs if the parent terminates the search.
-            explains = tuple(cause.explains for cause in self._causes)
-            left, unexamined = len(self._generated), self._causes.unexamined
-            done = Done(task.need, self._played, explains, left, unexamined, task.part, self._unconfirmed)
-            done = done._replace(dropped=self._dropped, random=self._random, passed=frozenset(self._causes.passed))
+            causes = self._causes
+            done = self._done._replace(explains=tuple(cause.explains for cause in causes), unexamined=causes.unexamined)
+            if self._building is not None:
+                self._send(Untried(f"The hunt ended before it had built its cases {task.need.description}."))
+            done = done._replace(cases_left=len(self._generated), passed=frozenset(causes.passed))
             self._send(done._replace(cpu_seconds=time.process_time()))
 
     def _is_timed_out_or_orphaned(self, reserve: float = 0.0) -> bool:
@@ -191,19 +207,21 @@ class Searcher:
         allowed = self._task.cores * (time.monotonic() - self._began) + _HEAD_START
         return self._task.cores < 1 and time.process_time() > allowed
 
+    def _make_target(self, server: OwnedServer | None) -> Target:
+        task, control = self._task, self._control.target if self._control else ""
+        url = server.target if server else task.url
+        target = Target(url, profile(task.release), strict=task.strict, control=control)
+        if server is None or task.need is not Need.RESTARTS:
+            return target
+        return target.with_owned_server(*filter(None, (server, self._control)))._replace(factors=RESTARTING)
+
     def _run_search(self, server: OwnedServer | None) -> None:
-        task = self._task
-        target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
-        if server is not None and task.need is Need.RESTARTS:
-            target = target.with_owned_server(server)._replace(factors=RESTARTING)
+        task, target = self._task, self._make_target(server)
         if not task.random_only:
-            chosen = select_generated_cases(task.need, target.profile, task.seed, task.part)
-            self._generated += self._filter_and_report_unsupported_cases(
-                server, task.selection.select_generated_cases(chosen)
-            )
+            self._building = build_generated_cases(task.need, target.profile, task.seed, task.part)
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
-        scheduler = Scheduler(target.comparison(task.need))
+        scheduler = target.make_scheduler(task.need)
         triage = Triage(scheduler, self._causes, self._send_finding_to_parent)
         reserve = min(_RESERVE * task.seconds, max(_RESERVE_SECONDS, _RESERVE_IF_LONG * task.seconds))
         cases = takewhile(
@@ -227,24 +245,22 @@ class Searcher:
                     scheduler.run(map(triage.play_confirm_and_shrink, cases), listen, self._has_used_cpu_share)
                     break
                 except TargetError as error:
-                    fatal = (
-                        None
-                        if is_accepting_connections(target.url)
-                        else self._report_crash_and_find_trace(server, scheduler, error)
-                    )
+                    fatal = self._examine_failed_server(server, target, scheduler, error)
                 except Exception as error:  # noqa: BLE001 (only the running traces are lost)
                     fatal = None
                     self._send_error_to_parent(error)
                 scheduler.recover(target.comparison(task.need), fatal)
             scheduler.close()
         finally:
-            self._played, self._unconfirmed, self._dropped = scheduler.played, triage.unconfirmed_count, triage.dropped
+            counts = {"played": scheduler.played, "examined": triage.examined, "random": triage.random}
+            counts |= {"abandoned": scheduler.abandoned, "unconfirmed": triage.unconfirmed_count}
+            self._done = self._done._replace(dropped=triage.dropped, **counts)  # type: ignore[arg-type]
             triage.report_unshrunk_findings()
             self._shrinker.close()
 
     def _filter_and_report_unsupported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
         """Yield the cases whose set-ups the server supports, and report the others as not tried."""
-        obstacle = cache(partial(setups.unsupported_setup_reason, server)) if server else lambda _: "They need --start."
+        obstacle = cache(partial(self._find_setup_obstacle, server))
         left_out = Counter[tuple[str, str]]()
         reasons: dict[str, str] = {}
         for case in cases:
@@ -261,6 +277,48 @@ class Searcher:
                 Untried(f"The hunt did not try {format_count_with_noun(count, 'generated case')} with {kind}. {reason}")
             )
 
+    def _find_setup_obstacle(self, server: OwnedServer | None, setup: Setup) -> str:
+        """Return why the server or the control cannot have a set-up, or an empty string."""
+        if server is None:
+            return "They need --start."
+        reasons = (setups.unsupported_setup_reason(each, setup) for each in filter(None, (server, self._control)))
+        return next(filter(None, reasons), "")
+
+    def _examine_failed_server(
+        self, server: OwnedServer | None, target: Target, scheduler: Scheduler, error: TargetError
+    ) -> Trace | None:
+        """Report a crash of the server or the control, and return the trace that causes it, if one is found."""
+        is_alive = is_accepting_connections(target.url)
+        if server is None or self._control is None:
+            if self._control is not None and not self._control.answers():
+                self._control.reset()
+            return None if is_alive else self._report_crash_and_find_trace(server, scheduler, error)
+        if is_alive and is_accepting_connections(target.control):
+            return None
+        crashed, side = (self._control, Side.CANDIDATE) if is_alive else (server, Side.CONTROL)
+        log, is_over = crashed.crash_log(), self._limit_crash_search()
+        culprit = find_fatal_trace(crashed, scheduler.running(), is_over)
+        for each in (server, self._control):
+            each.reset()
+        counts = None if culprit is None else count_crashes(culprit, server, self._control, side)
+        if culprit is not None and counts is not None and counts.is_proven:
+            fatal = Fatal(self._task.need, str(error), culprit.trace, log or "", counts=counts)
+            if counts.is_fix or not server.takes_address:
+                self._send(fatal)
+            else:
+                self._shrinker.start_shrinking(culprit, lambda small: self._send(fatal._replace(trace=small)))
+        elif counts is not None and counts.candidate == counts.control:
+            self._send(Untried("The hunt skipped some traces that crash or hang both servers."))
+        elif log is not None:
+            text = f"The {'control' if is_alive else 'candidate'} crashed or hung once, and no trace repeated that."
+            self._send(Untried(f"{text} {' '.join(log.splitlines()[:2])}", is_doubt=not is_alive))
+        return culprit and culprit.original
+
+    def _limit_crash_search(self) -> Callable[[], bool]:
+        """Return a function that tells when the search for the cause of a crash must end."""
+        until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, _CRASH_SECONDS_MIN)
+        return lambda: self._is_timed_out_or_orphaned() or time.monotonic() > until
+
     def _report_crash_and_find_trace(
         self, server: OwnedServer | None, scheduler: Scheduler, error: TargetError
     ) -> Trace | None:
@@ -269,11 +327,7 @@ class Searcher:
         if server is None:
             self._send(Fatal(need, str(error), None, suspects=running))
             raise error
-        log, culprit = server.crash_log(), None
-        until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, _CRASH_SECONDS_MIN)
-
-        def is_over() -> bool:
-            return self._is_timed_out_or_orphaned() or time.monotonic() > until
+        log, culprit, is_over = server.crash_log(), None, self._limit_crash_search()
 
         def report(fatal: Trace) -> None:
             scheduler.skip_similar_to_crash(fatal)
@@ -296,19 +350,29 @@ class Searcher:
     def _mix_random_and_generated_cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
         """Yield random traces and generated cases in turns. Traces with restarts take turns by the batch."""
         task, credit = self._task, 0
-        can_draw = task.part is not Part.SETUPS or (
-            server is not None and not setups.unsupported_setup_reason(server, _WITH_ACCOUNTS)
-        )
+        can_draw = task.part is not Part.SETUPS or not self._find_setup_obstacle(server, _WITH_ACCOUNTS)
         randoms = task.selection.strip_unselected_features(drawn) if can_draw else iter(())
         turn = BATCH if task.need is Need.RESTARTS else 1
-        while can_draw or self._generated:
+        while can_draw or self._generated or self._building is not None:
             for case in islice(randoms, turn):
-                credit, self._random = credit + len(case.trace.steps), self._random + 1
+                credit += len(case.trace.steps) if self._building is None else 0
                 yield case
+            self._build_generated_cases(server, turn * _BUILDING_SECONDS)
             while self._generated and (credit > 0 or not can_draw):
                 for _ in range(min(turn, len(self._generated))):
                     credit -= _RANDOM_STEPS * len(self._generated[0].trace.steps)
                     yield self._generated.popleft()
+
+    def _build_generated_cases(self, server: OwnedServer | None, seconds: float) -> None:
+        """Continue to build the generated cases for about ``seconds``."""
+        until = time.monotonic() + seconds
+        while self._building is not None and time.monotonic() < until:
+            chosen = next(self._building, None)
+            if chosen is None:
+                self._building = None
+            elif chosen:
+                selected = self._task.selection.select_generated_cases(iter(chosen))
+                self._generated += self._filter_and_report_unsupported_cases(server, selected)
 
     def _send_finding_to_parent(self, cause: Cause, case: Case) -> None:
         self._send(Caught(self._task.need, cause.finding, case, cause.minimal))

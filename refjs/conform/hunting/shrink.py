@@ -12,7 +12,17 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, UNTIMED, URGENT, Batch, Task, confirm_difference
+from refjs.conform.hunting.scheduler import (
+    SLOWER,
+    SLOWEST,
+    UNTIMED,
+    URGENT,
+    Batch,
+    Contrast,
+    Task,
+    confirm_difference,
+    count_plays,
+)
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import Signature, difference_signature, has_symptom, is_read_only_or_refused
 from refjs.conform.matching import Json
@@ -58,7 +68,9 @@ class _Edit(NamedTuple):
     path: tuple[str, ...] = ()
 
 
-def shrink_finding_trace(finding: Finding, *, is_urgent: bool = True) -> Task[Finding | None]:
+def shrink_finding_trace(
+    finding: Finding, *, is_urgent: bool = True, contrast: Contrast | None = None
+) -> Task[Finding | None]:
     """Return the finding with the smallest trace that still shows the same difference.
 
     Returns None if the difference cannot be reproduced. Whole steps are removed from the trace first, and then fields,
@@ -66,24 +78,41 @@ def shrink_finding_trace(finding: Finding, *, is_urgent: bool = True) -> Task[Fi
 
     Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
     With ``is_urgent``, a trace with restarts is shrunk in fewer rounds, at the cost of more traces in each.
+    ``contrast`` is that of the scheduler.
     """
     trace, symptom = finding.trace, difference_signature(finding)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
     if steps and restart_or_timing_requirement(trace) is not Need.NOTHING:
-        (plain,) = yield Batch([Trace(steps=steps, end=trace.end)], UNTIMED)
-        if has_symptom(plain, symptom) and (small := (yield from _shrink_at_speed(plain, UNTIMED))):
-            return small
+        (plain,) = yield from _play_versions([Trace(steps=steps, end=trace.end)], UNTIMED, symptom)
+        if has_symptom(plain, symptom):
+            small = yield from _shrink_at_speed(plain, UNTIMED)
+            if found := (yield from _confirm_symptom(small, symptom, contrast)):
+                return found
     small = yield from _shrink_at_speed(finding, URGENT, is_urgent=is_urgent)
-    return small or (yield from _confirm_symptom(trace, symptom))
+    return (yield from _confirm_symptom(small, symptom, contrast)) or (
+        yield from _confirm_symptom(trace, symptom, contrast)
+    )
 
 
-def _confirm_symptom(trace: Trace, symptom: Signature) -> Task[Finding | None]:
+def _confirm_symptom(trace: Trace, symptom: Signature, contrast: Contrast | None) -> Task[Finding | None]:
+    if contrast is not None:
+        return (yield from count_plays(trace, symptom, SLOWER, contrast))
     found = yield from confirm_difference(trace, (SLOWER, SLOWEST))
     return found if has_symptom(found, symptom) else None
 
 
-def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -> Task[Finding | None]:
-    """Shrink a trace at ``speed``, and return the result if it is confirmed."""
+def _play_versions(traces: Sequence[Trace], speed: int, symptom: Signature) -> Task[Sequence[Finding | None]]:
+    """Play versions of a trace. A difference from a control must repeat, or shrinking would drift towards a race."""
+    findings = list((yield Batch(traces, speed)))
+    shown = [at for at, each in enumerate(findings) if has_symptom(each, symptom) and each.counts is not None]
+    if shown:
+        for at, again in zip(shown, (yield Batch([traces[at] for at in shown], speed)), strict=True):
+            findings[at] = again
+    return findings
+
+
+def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -> Task[Trace]:
+    """Shrink a trace at ``speed``."""
     small, symptom = finding, difference_signature(finding)
     idle = [
         _Edit(index, _STEP)
@@ -91,7 +120,7 @@ def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -
         if is_read_only_or_refused(step, finding) and getattr(step, "lane", "") != finding.mismatch.lane
     ]
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
-        (found,) = yield Batch([_apply_edits(finding.trace, idle)], speed)
+        (found,) = yield from _play_versions([_apply_edits(finding.trace, idle)], speed, symptom)
         small = found if has_symptom(found, symptom) else small
     for choose in (_generate_step_removal_edits, _generate_simplifying_edits):
         size = None
@@ -101,7 +130,7 @@ def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -
                 _apply_edits_in_two_rounds if has_restarts(small.trace) and is_urgent else _apply_edits_keeping_symptom
             )
             small = yield from attempt(small, symptom, list(choose(small.trace)), speed)
-    return (yield from _confirm_symptom(small.trace, symptom))
+    return small.trace
 
 
 def shrink_while_failing(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
@@ -140,11 +169,11 @@ def _apply_edits_keeping_symptom(
     size = len(edits)
     while edits:
         portions = [edits[start : start + size] for start in range(0, len(edits), size)]
-        findings = yield Batch([_apply_edits(trace, [*done, *portion]) for portion in portions], speed)
+        findings = yield from _play_versions([_apply_edits(trace, [*done, *each]) for each in portions], speed, symptom)
         helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if has_symptom(found, symptom)]
         if len(helpful) > 1:
             together = [edit for portion, _ in helpful for edit in portion]
-            (found,) = yield Batch([_apply_edits(trace, [*done, *together])], speed)
+            (found,) = yield from _play_versions([_apply_edits(trace, [*done, *together])], speed, symptom)
             helpful = [(together, found)] if has_symptom(found, symptom) else helpful[:1]
         for portion, found in helpful:
             done += portion
@@ -169,7 +198,7 @@ def _apply_edits_in_two_rounds(
         return finding
     trace, sizes = finding.trace, sorted({len(edits), (len(edits) + 3) // 4, 1}, reverse=True)
     portions = [edits[start : start + size] for size in sizes for start in range(0, len(edits), size)]
-    findings = yield Batch([_apply_edits(trace, portion) for portion in portions], speed)
+    findings = yield from _play_versions([_apply_edits(trace, portion) for portion in portions], speed, symptom)
     combined: list[list[_Edit]] = []
     for portion, found in zip(portions, findings, strict=True):
         done = combined[-1] if combined else []
@@ -178,7 +207,7 @@ def _apply_edits_in_two_rounds(
             finding = finding if combined else found
             combined.append([*done, *further])
     if len(combined) > 1:
-        findings = yield Batch([_apply_edits(trace, each) for each in combined[1:]], speed)
+        findings = yield from _play_versions([_apply_edits(trace, each) for each in combined[1:]], speed, symptom)
         finding = next((found for found in reversed(findings) if has_symptom(found, symptom)), finding)
     return finding
 

@@ -12,9 +12,17 @@ from dataclasses import field
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.causes import Cause, Causes, trace_avoiding_known_bug
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
+from refjs.conform.hunting.scheduler import (
+    SLOWER,
+    SLOWEST,
+    URGENT,
+    Batch,
+    Scheduler,
+    Task,
+    confirm_difference,
+    count_plays,
+)
 from refjs.conform.hunting.shrink import shrink_finding_trace
 from refjs.conform.hunting.symptoms import (
     Signature,
@@ -46,7 +54,7 @@ class Dropped(Enum):
     GONE = "did not appear again at a slower speed"
     CHANGED = "appeared in another form at a slower speed"
     UNSTABLE = "stopped appearing while the trace was shrunk"
-    UNSHRUNK = "resembled a known bug but could not be shrunk in time"
+    CHANCE = "did not repeat on the candidate, or appeared on the control too"
 
 
 class _Difference(NamedTuple):
@@ -73,8 +81,12 @@ class _Group:
     """The differences that have appeared once."""
     confirming: bool = False
     confirmed: _Difference | None = None
-    resembles_known_bug: bool = False
-    """Whether the confirmed difference matches a known bug of nats-server before its trace is shrunk."""
+
+    @property
+    def is_fix(self) -> bool:
+        """Whether the confirmed difference is one in which the candidate is probably right."""
+        counts = self.confirmed and self.confirmed.finding.counts
+        return counts is not None and counts.is_fix
 
 
 @final
@@ -91,6 +103,8 @@ class Triage:
         self._groups: dict[tuple[Signature, tuple[str, ...]], _Group] = {}
         self._shrinking: dict[Signature, _Group] = {}
         self.dropped = Counter[Dropped]()
+        self.examined = self.random = 0
+        """The number of cases whose first play has ended, and the number of random ones among them."""
 
     @property
     def unconfirmed_count(self) -> int:
@@ -103,7 +117,8 @@ class Triage:
         A generated case is then played again without the step or field that triggers the difference, which may hide
         others. Instead of repeating a random trace, the hunt plays a new one.
         """
-        return self._play_and_examine_trace(case, case.trace, _TURNS if case.name else 1)
+        yield from self._play_and_examine_trace(case, case.trace, _TURNS if case.name else 1)
+        self.examined, self.random = self.examined + 1, self.random + (not case.name)
 
     def _play_and_examine_trace(self, case: Case, trace: Trace, turns: int) -> Task[None]:
         (finding,) = yield Batch([trace])
@@ -142,29 +157,28 @@ class Triage:
     def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
         trace = difference.finding.trace if difference.turns else truncate_after_difference(difference.finding).trace
-        finding = yield from confirm_difference(trace, (SLOWER, SLOWEST))
+        contrast = self._scheduler.contrast
+        if contrast is None:
+            finding = yield from confirm_difference(trace, (SLOWER, SLOWEST))
+        else:
+            finding = yield from count_plays(trace, group.symptom, URGENT, contrast)
         group.confirming = False
         if not has_symptom(finding, group.symptom):
-            self.dropped[Dropped.GONE if finding is None else Dropped.CHANGED] += 1
+            self.dropped[Dropped.CHANCE if contrast else Dropped.GONE if finding is None else Dropped.CHANGED] += 1
         else:
             cause = self._causes.match_and_count_cause(truncate_after_difference(finding))
             if cause is None:
                 group.confirmed = difference._replace(finding=finding)
-                group.resembles_known_bug = known_bugs.find_matching_bug(truncate_after_difference(finding)) is not None
             else:
                 self._replay_without_cause(difference, cause)
         self._confirm_shortest_in_group(group)
         self._start_pending_shrinks()
 
     def _start_pending_shrinks(self) -> None:
-        """Start to shrink confirmed differences, beginning with new symptoms and with the largest groups.
-
-        Differences that already match a known bug are shrunk last. The others would be reported as new bugs if time ran
-        out, although shrinking might show that they are known too.
-        """
+        """Start to shrink confirmed differences, beginning with new symptoms and the largest groups. Fixes go last."""
         known = Counter(cause.symptom for cause in self._causes)
         for group in sorted(
-            self._groups.values(), key=lambda each: (each.resembles_known_bug, known[each.symptom], -len(each.seen))
+            self._groups.values(), key=lambda each: (each.is_fix, known[each.symptom], -len(each.seen))
         ):
             is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
             if is_free and group.confirmed is not None:
@@ -173,10 +187,8 @@ class Triage:
 
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         finding = truncate_after_difference(difference.finding)
-        # Urgent shrinking ends sooner but uses more CPU time, so use it only if the difference matches no known bug.
-        found = yield from shrink_finding_trace(
-            finding, is_urgent=known_bugs.find_matching_bug(finding, is_shrunk=True) is None
-        )
+        # Urgent shrinking ends sooner, but uses more CPU time.
+        found = yield from shrink_finding_trace(finding, is_urgent=not group.is_fix, contrast=self._scheduler.contrast)
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None

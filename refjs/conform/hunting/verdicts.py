@@ -106,7 +106,7 @@ class Operated:
 
 
 def run_vectors_for_verdicts(
-    url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None
+    url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None, jobs: int = _JOBS
 ) -> Report:
     """Run the vectors in ``entries`` and return the verdicts.
 
@@ -115,7 +115,7 @@ def run_vectors_for_verdicts(
     """
 
     def check(some: Sequence[Entry]) -> Report:
-        return check_server(url, list(some), jobs=_JOBS, start=command, release=release)
+        return check_server(url, list(some), jobs=jobs, start=command, release=release)
 
     report = latest = check(entries)
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}

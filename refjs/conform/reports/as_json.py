@@ -45,6 +45,7 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
         "seconds": finding.seconds,
         "excused": finding.excused,
         "known": finding.known,
+        "counts": None if finding.counts is None else finding.counts._asdict(),
         "reproduced": finding.reproduced,
         "scripts": None if scripts is None else scripts._asdict(),
         "trace": None if finding.trace is None else json.loads(trace.encode(finding.trace)),

@@ -185,6 +185,7 @@ def failures_from_trace_finding(
         came=mismatch.theirs,
         reference=finding.ours.get(mismatch.lane, []),
         answer=finding.theirs.get(mismatch.lane, []),
+        counts=finding.counts,
         needs=needs,
     )
     found = list(_split_failure_by_message_field(common))

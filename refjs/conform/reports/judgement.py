@@ -14,10 +14,11 @@ from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
 from refjs.conform.levels import Level
 from refjs.conform.owned.server import HUNG
-from refjs.conform.redaction import Secrets, redacted_target_name
+from refjs.conform.redaction import Secrets, redact_command, redacted_target_name
 from refjs.conform.reports import baseline
 from refjs.conform.reports.contrast import ENDINGS
-from refjs.conform.reports.grouping import merge_crashes_by_stack_trace, sorted_by_urgency
+from refjs.conform.reports.coverage import INCONCLUSIVE, Coverage, measure_coverage
+from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace, sorted_by_urgency
 from refjs.conform.reports.results import Results
 from refjs.conform.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
@@ -46,6 +47,11 @@ class Judgement(NamedTuple):
     errors: Sequence[Mapping[str, str]]
     """The internal errors, without secrets."""
     random_traces: Sequence[Mapping[str, str | int]]
+    coverage: Coverage
+    control: str = ""
+    """The command that starts the control, without secrets."""
+    fixes: Sequence[Deviation] = ()
+    """The probable fixes, which do not fail the run."""
 
     @property
     def exit_code(self) -> int:
@@ -53,7 +59,24 @@ class Judgement(NamedTuple):
         if self.errors:
             return INTERNAL_ERROR
         lacks_level = self.card is not None and bool(self.card.missing_levels)
-        return int(bool(self.new) or lacks_level or any(each.vectors for each in self.unconfirmed))
+        if self.new or lacks_level or any(each.vectors for each in self.unconfirmed):
+            return 1
+        return INCONCLUSIVE if self.coverage.doubts else 0
+
+    @property
+    def verdict(self) -> str:
+        """One of ``passed``, ``failed`` and ``inconclusive``."""
+        return {0: "passed", 1: "failed"}.get(self.exit_code, "inconclusive")
+
+    def describe_verdict(self) -> list[str]:
+        """Return the sentences that end every report: what was examined, and the verdict with its reasons."""
+        sentences = [self.coverage.describe()]
+        if self.coverage.searches and not self.control:
+            sentences.append("This hunt lists differences from refjs. To gate a change, pass --control.")
+        standard = "the control" if self.control else "refjs"
+        summaries = {"passed": f"no new difference from {standard}", "failed": f"the server differs from {standard}"}
+        summary = summaries.get(self.verdict, "the run examined too little to pass")
+        return [*sentences, *self.coverage.doubts, f"{self.verdict.capitalize()}: {summary}."]
 
 
 def evaluate_results(
@@ -63,7 +86,7 @@ def evaluate_results(
 
     ``wanted`` holds the levels that the server must have.
     """
-    secrets = Secrets.from_target(results.url, results.start)
+    secrets = results.secrets
     failures = [redact_failure(each, secrets) for each in results.failures]
     findings = [structs.replace(each, failures=[each]) for each in failures]
     with catch_and_record_errors(results.errors, "grouping the failures"):
@@ -78,6 +101,10 @@ def evaluate_results(
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _apply_baseline_to_verdicts(results.verdicts, findings, strict=strict)
     new = [each for each in failing if not _is_unconfirmed(each)]
+    doubts = [*results.doubts, "The run was interrupted."] if results.interrupted else results.doubts
+    fixes = [redact_failure(each, secrets) for each in results.fixes if strict or each.imitation is None]
+    with catch_and_record_errors(results.errors, "grouping the probable fixes"):
+        fixes = group_into_findings(fixes, None)
     return Judgement(
         target=redacted_target_name(results.url, results.start),
         new=new,
@@ -90,6 +117,9 @@ def evaluate_results(
         untried=[secrets.redact(each) for each in results.untried],
         errors=unique_internal_errors_json(results),
         random_traces=results.random_traces,
+        coverage=measure_coverage(verdicts, results.searches, [secrets.redact(each) for each in doubts]),
+        control=redact_command(results.control or ""),
+        fixes=fixes,
     )
 
 
@@ -101,7 +131,7 @@ def _is_unconfirmed(finding: Deviation) -> bool:
 
 def unique_internal_errors_json(results: Results) -> list[dict[str, str]]:
     """Return the internal errors so far as JSON objects. An error that occurred several times is listed once."""
-    secrets = Secrets.from_target(results.url, results.start)
+    secrets = results.secrets
     errors = [*(results.verdicts.errors if results.verdicts else ()), *results.errors]
     alike: dict[str, list[InternalError]] = {}
     for error in errors:

@@ -27,11 +27,16 @@ from refjs.conform.reports.terminal import print_findings
 from refjs.core.types.profile import DEFAULT, profile
 from refjs.support.terminal import Progress, escape_control_chars
 
+_CONTROL_HELP: Final = (
+    "start a server that is known to be good with COMMAND, in the form of --start, and report only the differences from"
+    " that server"
+)
 _STRICT_HELP: Final = "also fail for differences that no official client acts on, such as the wording of an error"
 
 
 def add_report_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that ``print_summary_and_write_files`` reads."""
+    parser.add_argument("--control", metavar="COMMAND", help=_CONTROL_HELP)
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the full results as JSON")
     parser.add_argument("--junit", type=Path, metavar="FILE", help="write the verdicts as JUnit XML")
     parser.add_argument("--html", type=Path, metavar="FILE", help="write a self-contained HTML report")
@@ -73,6 +78,9 @@ def print_summary_and_write_files(
         console.print(
             escape_control_chars(f"{error['sentence']} The results are incomplete."), style="bold red", soft_wrap=True
         )
+    *details, verdict = judged.describe_verdict()
+    console.print("\n".join(map(escape_control_chars, details)), soft_wrap=True)
+    console.print(verdict, style="bold", soft_wrap=True)
     return judged.exit_code
 
 
@@ -99,7 +107,7 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
 
 
 def _all_findings(judged: Judgement) -> Iterator[Deviation]:
-    for findings in (judged.new, judged.unconfirmed, judged.tolerated, judged.excused, judged.known):
+    for findings in (judged.new, judged.unconfirmed, judged.tolerated, judged.excused, judged.known, judged.fixes):
         yield from findings
 
 
@@ -124,9 +132,11 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
         "unconfirmed": judged.unconfirmed,
         "imitation": judged.tolerated,
         "known": judged.known,
+        "fixes": judged.fixes,
     }
     described |= {name: [finding_json(each, scripts.get(each.id)) for each in found] for name, found in lists.items()}
     notes = {"random_traces": judged.random_traces, "untried": judged.untried, "internal_errors": judged.errors}
+    described |= {"verdict": judged.verdict, "coverage": judged.coverage.as_json(), "control": judged.control or None}
     return json.dumps({**described, **notes}, indent=2) + "\n"
 
 

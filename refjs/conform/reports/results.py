@@ -7,7 +7,9 @@ from typing import final
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.internal_error import InternalError
+from refjs.conform.redaction import Secrets
 from refjs.conform.releases import reference_release_for
+from refjs.conform.reports.coverage import Searched
 from refjs.conform.run import Report
 from refjs.core.lazy_dataclass import dataclass
 
@@ -23,23 +25,42 @@ class Results:
 
     url: str | None = None
     start: str | None = None
+    control: str | None = None
+    """The command that starts the control. If it is set, each failure is a difference from that server."""
     jobs: int = 8
+    deadline: float = float("inf")
+    """The monotonic time after which no further reproduction starts."""
     verdicts: Report | None = None
     failures: list[Deviation] = field(default_factory=list)
     known: list[Deviation] = field(default_factory=list)
     """The shortest failure for each known bug that appeared. These are not in ``failures``."""
+    fixes: list[Deviation] = field(default_factory=list)
+    """The differences from the control in which refjs agrees with the candidate. These are not in ``failures``."""
+    searches: list[Searched] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
+    """One sentence for each event because of which the run cannot pass."""
     errors: list[InternalError] = field(default_factory=list)
     untried: list[str] = field(default_factory=list)
     """One sentence for each part of a hunt that did not run."""
     random_traces: list[dict[str, str | int]] = field(default_factory=list)
-    """The kind of each search of a hunt, and the number of random traces that it started."""
+    """The kind of each search of a hunt, and the number of random traces that it examined."""
     interrupted: bool = False
 
     @property
     def can_run_reproductions(self) -> bool:
-        """Whether there is a usable server for the reproductions, and the user has not asked to stop."""
+        """Whether there is a usable server for the reproductions, and the user has not asked to stop.
+
+        A difference from a control has already been repeated.
+        """
+        if self.control is not None:
+            return False
         is_spoilt = self.verdicts is not None and (bool(self.verdicts.lost) or self.verdicts.captured)
         return not self.interrupted and (self.start is not None or (self.url is not None and not is_spoilt))
+
+    @property
+    def secrets(self) -> Secrets:
+        """The secrets in the URL and in the commands."""
+        return Secrets.from_target(self.url, " ".join(filter(None, (self.start, self.control))))
 
     @property
     def release(self) -> str | None:

@@ -57,6 +57,10 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         _print_line(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
         for finding in judged.tolerated if verbose else ():
             print_finding_line(console, finding)
+    if judged.fixes:
+        fixes = "1 probable fix" if len(judged.fixes) == 1 else f"{len(judged.fixes):,} probable fixes"
+        _print_line(console, f"{fixes}, in which refjs agrees with the candidate against the control:")
+        _print_finding_list(console, judged.fixes, len(judged.fixes) if verbose else _IN_BRIEF)
     if judged.known:
         hint = ":" if verbose else " (--verbose lists them)."
         _print_line(
@@ -117,6 +121,8 @@ def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str,
         yield "at", [f"{finding.lane} {finding.place}".rstrip()] if finding.vector else []
         yield "expected", [_format_value(finding.expected)]
         yield "got", [_format_value(finding.came)]
+    if finding.counts is not None:
+        yield "control", [finding.counts.describe()]
     if finding.other_differing_paths:
         yield "also", [truncate_rule_text(", ".join(finding.other_differing_paths))]
     if finding.explains > 1:

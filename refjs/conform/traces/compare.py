@@ -14,6 +14,7 @@ from base64 import b64decode
 from calendar import timegm
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from time import strptime
 from typing import Final, NamedTuple
@@ -256,7 +257,7 @@ def _decode_msg_get(value: dict[str, Json], recording: Recording) -> None:
     message = value.get("message")
     if isinstance(message, dict):
         for key in ("hdrs", "data"):
-            if key in message:
+            with suppress(KeyError, ValueError):  # Invalid base64 is compared as it is.
                 message[key] = _neutral(decode_utf8_lossless(b64decode(str(message[key]))), recording)
 
 

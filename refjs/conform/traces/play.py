@@ -58,8 +58,8 @@ def play(  # noqa: PLR0913 (independent options)
     ``timeouts`` is the number of missing responses for which a trace with ``checks`` waits the full time.
     """
     players = {
-        str(index): Player(trace, prefixes[index], checks=checks, timeouts=timeouts)
-        for index, trace in enumerate(traces)
+        prefix: Player(trace, prefix, checks=checks, timeouts=timeouts)
+        for trace, prefix in zip(traces, prefixes, strict=True)
     }
     for name, player in players.items():
         link.open(name)

@@ -41,6 +41,7 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
     jitter: bool,
     strict: bool = True,
     passed: Collection[str] = (),
+    masks: bool = True,
 ) -> Finding | None:
     """Return the first difference between a server's recorded replies and the replies of refjs, or None.
 
@@ -58,7 +59,7 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
         ours = said(drop_heartbeats_before_messages(refjs_replies_or_error(played, profile)), restarts=restarts)
         known = (
             corrected(ours, theirs, tolerance, killed=recording.killed or has_encryption_change(trace))
-            if restarts
+            if restarts and masks
             else theirs
         )
         expected, actual = after_conversion(trace, ours), after_conversion(trace, known)

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from refjs.conform.control_counts import Counts
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
@@ -60,6 +61,8 @@ class Finding(NamedTuple):
     """The server's version if the server is nats-server."""
     known: str = ""
     """The ID of the known bug of nats-server that the shrunk trace shows."""
+    counts: Counts | None = None
+    """If it is set, the server differs from a control, whose replies ``ours`` holds."""
 
 
 def normalized_refjs_replies(trace: Trace, profile: Profile = DEFAULT) -> Observations:

@@ -59,7 +59,7 @@ class Stage:
 
     def open_trace_connection(self, performer: Performer) -> str:
         """Open a connection for a trace and return its name. Raise ``TargetError`` if the server is unreachable."""
-        name = str(next(self._names))
+        name = f"{performer.player.recording.prefix}-{next(self._names)}"
         self.link.open(name)
         self.link.send(name, performer.player.handshake_bytes(self.link.credentials(name)))
         self._parts[name] = _Part(performer, self.link.now())

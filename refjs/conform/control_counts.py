@@ -1,0 +1,64 @@
+"""Decides from repeated plays whether a candidate server differs from a control server.
+
+Two servers also differ by chance, because of races within each of them. A difference therefore counts only if the two
+show it at rates that chance cannot explain.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum, unique
+from math import comb
+from typing import Final, NamedTuple, final
+
+_CHANCE_MAX: Final = 1 / 900
+"""Six plays that all show a difference are enough, if six plays of the control do not show it."""
+_ROUNDS_MAX: Final = 20
+_RARE: Final = 3
+"""A difference is given up if fewer than one play in this many shows it, or the control shows it a third as often."""
+
+
+@unique
+class Side(StrEnum):
+    """The server with which refjs agrees."""
+
+    CONTROL = "control"
+    CANDIDATE = "candidate"
+    NEITHER = "neither"
+
+
+@final
+class Counts(NamedTuple):
+    """How many of ``rounds`` plays on each server showed the candidate's behaviour, and with which refjs agrees."""
+
+    side: Side
+    candidate: int = 1
+    control: int = 0
+    rounds: int = 1
+
+    @property
+    def is_fix(self) -> bool:
+        """Whether the candidate is probably right, so that the difference does not fail a run."""
+        return self.side is Side.CANDIDATE
+
+    def add_round(self, *, on_candidate: bool, on_control: bool) -> Counts:
+        """Return the counts after one more play on each server."""
+        return Counts(self.side, self.candidate + on_candidate, self.control + on_control, self.rounds + 1)
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether equal servers would hardly ever give counts that are so far apart (Fisher's exact test)."""
+        shown, rounds = self.candidate + self.control, self.rounds
+        ways = sum(comb(rounds, each) * comb(rounds, shown - each) for each in range(self.candidate, shown + 1))
+        return ways / comb(2 * rounds, shown) <= _CHANCE_MAX
+
+    @property
+    def needs_round(self) -> bool:
+        """Whether the difference is not proven yet, and further plays could prove it."""
+        is_plausible = _RARE * self.candidate >= self.rounds and _RARE * self.control < self.candidate
+        return is_plausible and self.rounds < _ROUNDS_MAX and not self.is_proven
+
+    def describe(self) -> str:
+        """Return both counts and the opinion of refjs, as two sentences."""
+        opinion = "neither server" if self.side is Side.NEITHER else f"the {self.side}"
+        plays = f"{self.candidate} of {self.rounds} plays, and the control in {self.control} of {self.rounds}"
+        return f"The candidate did this in {plays}. refjs agrees with {opinion}."

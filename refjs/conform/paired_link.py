@@ -1,0 +1,54 @@
+"""Connects to a candidate and a control at once, so that one event loop plays traces on both."""
+
+from __future__ import annotations
+
+import selectors
+from collections.abc import Mapping
+from typing import Final, final
+
+from refjs.conform.link import Arrival, Link, SocketLink
+from refjs.core.types.units import SECOND, Nanos
+
+ON_CANDIDATE: Final = "x0"
+ON_CONTROL: Final = "x1"
+"""The beginnings of the names of connections, which are also those of a trace's name prefix."""
+
+
+@final
+class PairedLink(Link):
+    """A connection goes to the control if its name begins with ``ON_CONTROL``, and otherwise to the candidate."""
+
+    def __init__(self, candidate: SocketLink, control: SocketLink) -> None:
+        self._candidate, self._control = candidate, control
+        self._selector = selectors.DefaultSelector()
+        for link in (candidate, control):
+            self._selector.register(link, selectors.EVENT_READ)
+
+    def _choose_link(self, conn: str) -> SocketLink:
+        return self._control if conn.startswith(ON_CONTROL) else self._candidate
+
+    def credentials(self, conn: str, /) -> Mapping[str, str]:
+        return self._choose_link(conn).credentials(conn)
+
+    def open(self, conn: str, server: str = "") -> None:
+        self._choose_link(conn).open(conn, server)
+
+    def send(self, conn: str, data: bytes) -> None:
+        self._choose_link(conn).send(conn, data)
+
+    def close(self, conn: str) -> None:
+        self._choose_link(conn).close(conn)
+
+    def arrivals(self, until: Nanos) -> list[Arrival]:
+        while True:
+            arrived = self._candidate.arrivals(0) + self._control.arrivals(0)
+            if arrived or not self._selector.select(max(0, until - self.now()) / SECOND):
+                return arrived
+
+    def now(self) -> Nanos:
+        return self._candidate.now()
+
+    def close_all(self) -> None:
+        self._selector.close()
+        self._candidate.close_all()
+        self._control.close_all()

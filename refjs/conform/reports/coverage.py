@@ -1,0 +1,82 @@
+"""Says how much a run has examined, and decides whether that is enough for it to pass."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from refjs.conform.matching import Json
+from refjs.conform.report import format_count_with_noun
+from refjs.conform.run import LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
+
+INCONCLUSIVE: Final = 6
+"""The exit code of a run that found nothing, but examined too little."""
+_DROPPED_MAX: Final = 0.1
+"""The share of a search's traces, or of one kind of vector, that may stay undecided in a run that passes."""
+
+
+class Searched(NamedTuple):
+    """What one search has examined. ``kind`` follows the word "traces", and ``needed`` is the minimum for a pass."""
+
+    kind: str
+    needed: int
+    examined: int = 0
+    """The number of different traces whose replies were compared."""
+    random: int = 0
+    plays: int = 0
+    """The number of plays on the server, including those that confirm and shrink a difference."""
+    undecided: int = 0
+    """The number of traces with a difference that was neither confirmed nor refuted, or whose play was cut short."""
+
+
+class Coverage(NamedTuple):
+    """The searches and vectors of a run. ``doubts`` has a sentence for each reason why the run cannot pass."""
+
+    searches: Sequence[Searched]
+    vectors: int
+    vectors_not_run: int
+    doubts: Sequence[str]
+
+    def describe(self) -> str:
+        """Return a sentence that says how much was examined."""
+        parts = [f"{self.vectors:,} of {format_count_with_noun(self.vectors + self.vectors_not_run, 'vector')}"]
+        parts += [f"{format_count_with_noun(each.examined, 'trace')} {each.kind}" for each in self.searches]
+        random = f" {sum(each.random for each in self.searches):,} of the traces were random." if self.searches else ""
+        return f"Examined {', '.join(parts)}.{random}"
+
+    def as_json(self) -> dict[str, Json]:
+        """Return the coverage as a JSON object."""
+        searches: list[Json] = [each._asdict() for each in self.searches]
+        return {**self._asdict(), "searches": searches, "doubts": list(self.doubts)}
+
+
+def measure_coverage(verdicts: Report | None, searches: Sequence[Searched], doubts: Sequence[str]) -> Coverage:
+    """Return what a run has examined. ``doubts`` are the reasons against a pass that the caller already knows."""
+    outcomes = [] if verdicts is None else verdicts.outcomes
+    ran = Counter(each.entry.vector.required_server_control for each in outcomes if each.verdict is not Verdict.SKIPPED)
+    missed = Counter(each.entry.vector.required_server_control for each in outcomes if each.reason in (NO_TIME, LOST))
+    found = list(doubts)
+    for need, count in missed.items():
+        if count > _DROPPED_MAX * (count + ran[need]):
+            kind = "" if need is None else f" that need {need}"
+            found.append(f"Only {ran[need]:,} of {count + ran[need]:,} vectors{kind} ran.")
+    if unmatched := sum(each.reason == NOT_ON_CONTROL for each in outcomes):
+        found.append(f"The control could not run {format_count_with_noun(unmatched, 'vector')} that failed.")
+    merged = _merge_searches(searches)
+    for search in merged:
+        if search.examined < search.needed:
+            found.append(f"Only {search.examined:,} traces {search.kind} were examined. A pass needs {search.needed}.")
+        elif search.undecided > _DROPPED_MAX * search.examined:
+            found.append(f"{search.undecided:,} of {search.examined:,} traces {search.kind} stayed undecided.")
+    if not merged and not ran:
+        found.append("No test ran.")
+    return Coverage(merged, ran.total(), missed.total(), found)
+
+
+def _merge_searches(searches: Sequence[Searched]) -> list[Searched]:
+    merged: dict[str, Searched] = {}
+    for search in searches:
+        known = merged.get(search.kind, Searched(search.kind, search.needed))
+        merged[search.kind] = Searched(*search[:2], *map(sum, zip(known[2:], search[2:], strict=True)))
+    return list(merged.values())
