@@ -1,0 +1,185 @@
+"""With a control, a finding is a repeated difference between two servers, and refjs only says which one is right."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from itertools import count
+from random import Random
+from typing import Any, Final, TypeAlias
+
+import pytest
+
+from refjs.conform.control_counts import Counts, Side
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import STREAMS, random_trace
+from refjs.conform.hunting.causes import Causes
+from refjs.conform.hunting.scheduler import FAST, Comparison, Scheduler
+from refjs.conform.hunting.triage import Dropped, Triage
+from refjs.conform.reports.coverage import Searched, measure_coverage
+from refjs.conform.traces.builder import Case, TraceBuilder
+from refjs.conform.traces.compare import ANY_TIME, Observations
+from refjs.conform.traces.control import compare_with_control
+from refjs.conform.traces.differences import first_mismatch_per_lane
+from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.traces.trace import Trace
+from refjs.core.types.profile import DEFAULT, profile
+from tests.tools.tidy import ROOT
+
+Server: TypeAlias = Callable[[Trace], Observations]
+
+_OLD: Final[Server] = partial(normalized_refjs_replies, profile=profile("2.10.25"))
+_WORKFLOW: Final = ROOT / "examples/gate/conformance.yml"
+
+
+class TwoServers(Comparison):
+    """A candidate and a control, each of which is a function from a trace to its replies."""
+
+    def __init__(self, candidate: Server, control: Server) -> None:
+        self._servers, self._names = (candidate, control), count()
+        self._ended: dict[str, Finding | None] = {}
+
+    def has_room(self, speed: int = FAST) -> bool:
+        return len(self._ended) < 20
+
+    def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
+        ours, theirs = normalized_refjs_replies(trace), self._servers[on_control](trace)
+        found = first_mismatch_per_lane(trace, DEFAULT, ours, theirs, ANY_TIME, strict=True)
+        name = str(next(self._names))
+        self._ended[name] = Finding(trace, found[0], ours, theirs, later=found[1:]) if found else None
+        return name
+
+    def turn(self) -> Mapping[str, Finding | None]:
+        ended, self._ended = self._ended, {}
+        return ended
+
+    def close(self) -> None:
+        self._ended = {}
+
+
+def hunt(candidate: Server, control: Server, traces: Iterable[Trace]) -> tuple[list[Finding], Triage]:
+    """Return the findings of a search, and its triage."""
+    causes, scheduler = Causes(), Scheduler(TwoServers(candidate, control), partial(compare_with_control, strict=True))
+    triage = Triage(scheduler, causes, lambda *_: None)
+    scheduler.run(triage.play_confirm_and_shrink(Case("", "", (), each)) for each in traces)
+    return [each.finding for each in causes], triage
+
+
+def miscount(happens: Callable[[], bool] = lambda: True, **errors: int) -> Server:
+    """Return a server whose stream info adds ``errors`` to the fields of a state that has messages."""
+
+    def reply(trace: Trace) -> Observations:
+        lanes: dict[str, Any] = json.loads(json.dumps(normalized_refjs_replies(trace)))
+        states = [each.get("json", {}).get("state") for heard in lanes.values() for each in heard]
+        for state in [each for each in states if each and each["messages"] and happens()]:
+            state |= {name: state[name] + error for name, error in errors.items()}
+        return lanes
+
+    return reply
+
+
+def publish_and_inspect() -> Trace:
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a", "first")
+    builder.publish("%.b", "second")
+    builder.ask("STREAM.INFO.%S")
+    return builder.trace()
+
+
+def draw_traces(number: int) -> list[Trace]:
+    return [random_trace(3, each, {**STREAMS, Option.TIME: False}) for each in range(number)]
+
+
+def test_servers_with_the_same_differences_from_refjs_have_no_finding() -> None:
+    """The same traces have findings if only the candidate is the old release."""
+    traces = draw_traces(3)
+    findings, triage = hunt(_OLD, _OLD, traces)
+    assert (findings, triage.examined, triage.dropped.total()) == ([], 3, 0)
+    assert hunt(_OLD, normalized_refjs_replies, traces[:1])[0]
+
+
+@pytest.mark.parametrize(
+    ("candidate", "control", "field", "side"),
+    [
+        (miscount(last_seq=1), miscount(), "last_seq", Side.CONTROL),
+        (miscount(bytes=1, last_seq=1), miscount(bytes=1), "last_seq", Side.CONTROL),
+        (miscount(bytes=2), miscount(bytes=1), "bytes", Side.NEITHER),
+        (miscount(), miscount(last_seq=1), "last_seq", Side.CANDIDATE),
+        (miscount(bytes=1), miscount(bytes=1, last_seq=1), "last_seq", Side.CANDIDATE),
+    ],
+    ids=["new bug", "new bug behind an old one", "changed bug", "fix", "fix behind an old bug"],
+)
+def test_difference_is_shrunk_and_reported_with_its_counts_and_the_side_of_refjs(
+    candidate: Server, control: Server, field: str, side: Side
+) -> None:
+    """In a response, ``bytes`` precedes ``last_seq``."""
+    (finding,), _ = hunt(candidate, control, [publish_and_inspect()])
+    assert (finding.mismatch.place, finding.counts) == (f"[0].json.state.{field}", Counts(side, 6, 0, 6))
+    assert len(finding.trace.steps) == 3
+
+
+def test_race_that_both_servers_have_is_no_finding() -> None:
+    """The two servers differ in half of their plays."""
+    chance = Random(1)
+    racing = miscount(lambda: chance.random() < 0.5, last_seq=1)
+    findings, triage = hunt(racing, racing, [publish_and_inspect()] * 120)
+    assert (findings, triage.dropped[Dropped.CHANCE] > 40) == ([], True)
+
+
+def test_race_that_only_the_candidate_has_is_a_finding() -> None:
+    """It needs more rounds than a difference that always appears."""
+    chance = Random(1)
+    findings, _ = hunt(miscount(lambda: chance.random() < 0.6, last_seq=1), miscount(), [publish_and_inspect()] * 20)
+    counts = findings[0].counts
+    assert counts is not None
+    assert (counts.control, counts.candidate < counts.rounds) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("candidate", "control", "rounds", "is_proven", "needs_round"),
+    [
+        (5, 0, 5, False, True),
+        (6, 0, 6, True, False),
+        (1, 1, 2, False, False),
+        (1, 0, 4, False, False),
+        (8, 1, 9, False, True),
+        (10, 1, 11, True, False),
+        (7, 0, 20, False, False),
+    ],
+)
+def test_rounds_end_when_the_counts_prove_a_difference_or_cannot(
+    candidate: int, control: int, rounds: int, *, is_proven: bool, needs_round: bool
+) -> None:
+    """Fisher's exact test gives 1/924 for six plays against none."""
+    counts = Counts(Side.CONTROL, candidate, control, rounds)
+    assert (counts.is_proven, counts.needs_round) == (is_proven, needs_round)
+
+
+@pytest.mark.parametrize(
+    ("searches", "doubt"),
+    [
+        ([Searched("with timers", 20, 15), Searched("with timers", 20, 15, undecided=3)], ""),
+        ([Searched("with timers", 20, 19)], "Only 19 traces with timers were examined. A pass needs 20."),
+        ([Searched("with timers", 20, 100, undecided=11)], "11 of 100 traces with timers stayed undecided."),
+        ([], "No test ran."),
+    ],
+)
+def test_run_that_examined_too_little_cannot_pass(searches: list[Searched], doubt: str) -> None:
+    """The searches of one kind count together."""
+    assert " ".join(measure_coverage(None, searches, []).doubts) == doubt
+
+
+def test_page_about_gating_shows_the_example_workflow() -> None:
+    """``actionlint`` checks the file, and readers copy the page."""
+    page = (ROOT / "docs/test-an-implementation/gate.md").read_text()
+    assert f"```yaml\n{_WORKFLOW.read_text()}```" in page
+
+
+@pytest.mark.needs("actionlint")
+def test_actionlint_accepts_the_example_workflow() -> None:
+    """It prints nothing for a valid file."""
+    ran = subprocess.run(["actionlint", _WORKFLOW], capture_output=True, text=True, check=False)
+    assert (ran.returncode, ran.stdout) == (0, "")
