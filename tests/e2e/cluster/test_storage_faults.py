@@ -7,6 +7,7 @@ import json
 import random
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -111,11 +112,11 @@ class Stream:
         assert server.running, server.log
         return _is_healthy(server) and fetch_page(server, "jsz")[1]["messages"] == len(self.expected)
 
-    async def restart(self, meanwhile: Callable[[], object] = lambda: None) -> None:
-        """Stop all servers, and start them again."""
+    async def restart(self, meanwhile: Callable[[], object] = lambda: None, *, kill: bool = False) -> None:
+        """Stop or kill all servers, and start them again."""
         await self.client.close()
         for server in self.servers.values():
-            server.stop()
+            server.stop(signal.SIGKILL if kill else signal.SIGTERM)
             assert not _CRASH.search(server.log), server.log
         meanwhile()
         for server in self.servers.values():
@@ -188,7 +189,7 @@ async def test_a_message_that_no_replica_can_read_is_logged_and_skipped(state: s
                 assert {path.name == "log" for path in damaged} == {place == "raft-log"}
 
         if state == "stopped":
-            await stream.restart(damage)
+            await stream.restart(damage, kill=place == "raft-log")  # A shutdown would compact the Raft log.
         else:
             damage()
             # A server that still has the message in memory may deliver it, or save it for the other replicas.
