@@ -14,3 +14,11 @@ faults:
 - {at_ms: 20000, lasting_ms: 25000, fault: kill, target: n1}
 heal_ms: 45000
 end_ms: 75000
+known_failure:
+  id: damaged-voter
+  title: A server whose Raft log is damaged still votes, so a leader can be elected that lacks acknowledged messages.
+  harms:
+  - At least one replica lost 67 acknowledged messages.
+  - A sequence number was reused for 36 messages.
+  - A stream stored 33 messages out of order.
+  - A replica stayed 67 messages behind its peers.

@@ -9,6 +9,7 @@ Exit codes:
 - 4: only liveness properties were violated.
 - 5: the run was stuck: simulated time stopped advancing, or the clients could never start.
 - 6: acknowledged messages were lost to faults that no cluster of the simulated size can survive.
+- 7: ``explore --start`` found nothing, but examined too little.
 - 130: the command was interrupted; the work completed so far is kept.
 """
 
@@ -247,7 +248,7 @@ def _add_explore_command(commands: SubParsers) -> None:
     new.add_argument("--scenario", action="append", type=current_scenario_name, metavar="NAME", help=which)
     new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
     new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
-    _add_real_server_options(new, has_keep=False)
+    _add_real_server_options(new, is_search=True)
     new.set_defaults(sim_run=_make_lazy_command("explore_command", "run_exploration"))
 
 
@@ -273,13 +274,16 @@ def _add_output_options(parser: ArgumentParser) -> None:
     _add_verbose_option(parser)
 
 
-def _add_real_server_options(parser: ArgumentParser, *, has_keep: bool = True) -> None:
+def _add_real_server_options(parser: ArgumentParser, *, is_search: bool = False) -> None:
     real = parser.add_argument_group("real servers", "play in real time against processes on this machine")
     real.add_argument("--start", metavar="COMMAND", help="how to start one server, such as 'nats-server -c {config}'")
     real.add_argument("--upgrade-to", metavar="COMMAND", help="how to start a server after an `upgrade` fault")
     real.add_argument("--config", type=Path, metavar="FILE", help="give the servers the tuning settings of this file")
     where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
-    if has_keep:
+    if is_search:
+        how = "how to start a server to compare with; only the failures that it does not share count"
+        real.add_argument("--control", metavar="COMMAND", help=how)
+    else:
         real.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
 
 

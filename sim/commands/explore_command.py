@@ -37,6 +37,8 @@ def run_exploration(args: Namespace) -> int:
         return explore_real_servers(args)
     if args.upgrade_to is not None or args.config is not None:
         raise BadInputError("--upgrade-to and --config apply only to real servers; add --start")
+    if args.control is not None:
+        raise BadInputError("--control applies only to real servers; add --start")
     scenarios: list[str] = args.scenario or fuzzable_scenarios()
     for name in scenarios:
         if name not in fuzzable_scenarios():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import sys
 from argparse import Namespace
@@ -15,14 +16,18 @@ from typing import Any, Final, final
 
 import msgspec
 
+from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
-from sim.checkers.verdict import SEVERITY, Exit, Kind
+from sim.checkers.verdict import SEVERITY, Exit
 from sim.commands.campaign_command import INTERRUPTED
+from sim.commands.real_coverage import INCONCLUSIVE, describe_coverage, list_doubts
 from sim.limits import INT64_MAX
 from sim.real.causes import list_fault_kinds_and_features
+from sim.real.fleet import Installation
+from sim.real.processes import parse_command
 from sim.real.runner import parse_server_launch_options
 from sim.real.search.findings import Finding
 from sim.real.search.load import LoadGauge
@@ -44,16 +49,24 @@ def explore_real_servers(args: Namespace) -> int:
     """Search until a limit is reached or the user interrupts. Return the exit code of the worst confirmed finding."""
     if args.scenario:
         raise BadInputError("--scenario applies only to simulated servers; remove it or --start")
+    if args.control is not None and args.upgrade_to:
+        raise BadInputError("--control cannot be combined with --upgrade-to; remove one of them")
     installation = parse_server_launch_options(args.start, args.upgrade_to or "", args.config)
+    control_command = None if args.control is None else parse_command(args.control, "--control")
     jobs = args.jobs or min(_CLUSTERS_MAX, _CLUSTERS_PER_CORE * (os.cpu_count() or 1))
     seed, is_interrupted = time_ns() if args.seed is None else args.seed, False
     with sigterm_as_interrupt(), TemporaryDirectory(prefix="refjs-search-") as work, Pool[Any](jobs) as pool:
         installation = replace(installation, folder=Path(work))
-        server = detect_server_version(installation)
+        control = None if control_command is None else replace(installation, start=control_command)
+        servers = [detect_server_version(installation)]
         if installation.upgrade_to:
             detect_server_version(replace(installation, start=installation.upgrade_to))
-        search, folders = Search(pool, installation, server, seed), _Folders(args.out)
-        _print_to_stderr(f"searching version {server[0]} with seed {seed}; reports appear in {args.out}")
+        if control is not None:
+            servers.append(_detect_control_version(control))
+        oldest = min((_choose_profile(*each) for each in servers), key=lambda each: each.api_level)
+        search, folders = Search(pool, installation, control, oldest, seed), _Folders(args.out)
+        versions = " against the control ".join(version for version, _ in servers)
+        _print_to_stderr(f"searching version {versions} with seed {seed}; reports appear in {args.out}")
         if installation.tuning.ignored:
             _print_to_stderr(f"these settings of {args.config} are not used: {', '.join(installation.tuning.ignored)}")
         try:
@@ -67,9 +80,32 @@ def explore_real_servers(args: Namespace) -> int:
     for name, history in search.other_histories.items():
         (args.out / f"other-{name}.jsonl").write_bytes(history)
     _print_findings(search, folders, as_json=args.json)
-    kinds = [each.report.harm.kind for each in search.findings.all if each.is_confirmed]
-    worst = min(kinds, key=SEVERITY.index, default=Kind.OK if search.played else Kind.STUCK)
-    return INTERRUPTED if is_interrupted else Exit[worst.name]
+    _print_to_stderr(describe_coverage(search, has_control=control is not None))
+    if is_interrupted:
+        return INTERRUPTED
+    if kinds := [each.report.harm.kind for each in search.findings.all if each.is_confirmed]:
+        return Exit[min(kinds, key=SEVERITY.index).name]
+    if doubts := list_doubts(search, args.runs):
+        _print_to_stderr(f"The result is inconclusive. {' '.join(doubts)}")
+        return INCONCLUSIVE if search.played else Exit.STUCK
+    return Exit.OK
+
+
+def _detect_control_version(control: Installation) -> tuple[str, bool]:
+    try:
+        return detect_server_version(control)
+    except BadInputError as error:
+        raise BadInputError(f"with the command of --control, {error}") from error
+
+
+def _choose_profile(version: str, is_nats_server: bool) -> Profile:  # noqa: FBT001 - the result of detect_server_version
+    """Return the newest release whose features a server has. Another implementation is expected to have them all."""
+    older = [each for each in RELEASES if _parse_version(each) <= _parse_version(version)]
+    return profile(max(older or RELEASES[:1], key=_parse_version)) if is_nats_server else DEFAULT
+
+
+def _parse_version(version: str) -> list[int]:
+    return [int(each) for each in re.findall(r"\d{1,9}", version)]
 
 
 def _run_search(args: Namespace, search: Search, pool: Pool[Any], folders: _Folders, jobs: int) -> None:
@@ -121,15 +157,15 @@ class _Folders:
 
 
 def _format_search_summary(search: Search) -> str:
-    confirmed = [each for each in search.findings.all if each.is_confirmed]
-    known = sum(each.report.known is not None for each in confirmed)
+    confirmed = sum(each.is_confirmed for each in search.findings.all)
+    shared = sum(each.is_shared for each in search.findings.all)
     plays = f"{format_count(search.played, 'plan')} and {format_count(search.replayed, 'replay')}"
-    summary = f"{plays}; {format_count(len(confirmed), 'finding')}"
-    return f"{summary}, {known} known" if known else summary
+    summary = f"{plays}; {format_count(confirmed, 'finding')}"
+    return f"{summary}, and {format_count(shared, 'failure')} that the control shares" if shared else summary
 
 
 def _print_findings(search: Search, folders: _Folders, *, as_json: bool) -> None:
-    for finding in sorted(search.findings.all, key=lambda each: (not each.is_confirmed, bool(each.report.known))):
+    for finding in sorted(search.findings.all, key=lambda each: (not each.is_confirmed, each.is_shared)):
         report, folder, conditions = (
             finding.report,
             folders.paths[finding],
@@ -138,7 +174,7 @@ def _print_findings(search: Search, folders: _Folders, *, as_json: bool) -> None
         if as_json:
             print(msgspec.json.encode(_finding_as_dict(finding, folder) | {"conditions": conditions}).decode())
             continue
-        status = f"known ({report.known.id})" if report.known else "new" if finding.is_confirmed else "unconfirmed"
+        status = "new" if finding.is_confirmed else "shared" if finding.is_shared else "unconfirmed"
         print(f"{status}: {report.harm.sentence}")
         print(f"  Seen in {format_count(finding.plans, 'plan')}, with {join_with_and(conditions or ['no outage'])}.")
         print(f"  {finding.describe_frequency()}")
@@ -154,12 +190,14 @@ def _print_findings(search: Search, folders: _Folders, *, as_json: bool) -> None
 
 
 def _finding_as_dict(finding: Finding, folder: Path) -> dict[str, object]:
-    report = finding.report
+    report, counts = finding.report, finding.counts
     return {
         "kind": report.harm.kind,
         "harm": finding.harm,
         "finding": report.harm.sentence,
-        "known": report.known and report.known.id,
+        "known": None,  # Only a stored plan is known, and a search generates its plans.
+        "counts": counts and {"candidate": counts.candidate, "control": counts.control, "rounds": counts.rounds},
+        "shared": finding.is_shared,
         "confirmed": finding.is_confirmed,
         "shrunk": finding.is_shrunk,
         "plans": finding.plans,

@@ -12,7 +12,6 @@ from sim.checkers.verdict import CheckResult
 from sim.commands.verdict_table import print_verdict
 from sim.faults import describe
 from sim.histories.records import Invoked
-from sim.real.causes import find_known_failure
 from sim.real.report import Report
 from sim.real.runner import RealRun
 from sim.wording import format_count
@@ -47,9 +46,8 @@ def print_run_result(real: RealRun, report: Report | None, *, verbose: bool) -> 
     lines += ["Not played as written:"] if real.not_played else []
     lines += [f"  {each}" for each in real.not_played]
     lines += [f"Note: {note}" for note in real.notes]
-    violated = [each.property_id for each in run.result.verdicts if not each.ok and real.is_nats_server]
-    known = [report and report.known, *(find_known_failure(name, run.plan, "") for name in violated)]
-    lines += [f"Known failure of nats-server ({each.id}): {each.title}" for each in dict.fromkeys(known) if each]
+    if report and report.known:
+        lines.append(f"Known failure of nats-server ({report.known.id}): {report.known.title}")
     lines += [f"The report is {real.folder / 'report.md'}"] if report and real.folder else []
     lines += [f"The plan, history, logs and stores are in {real.folder}"] if real.folder else []
     for line in lines:

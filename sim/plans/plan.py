@@ -62,7 +62,17 @@ from sim.world.topology import Shape
 _HEADER: Final = (
     "# The plan of a simulated run. To repeat it: refjs sim replay FILE. After editing it: refjs sim run --plan FILE\n"
 )
-_READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
+_READING_ORDER: Final = (
+    "scenario",
+    "seed",
+    "setup",
+    "clients",
+    "faults",
+    "heal_ms",
+    "end_ms",
+    "came_to",
+    "known_failure",
+)
 
 _SELDOM: Final = (
     "without",
@@ -110,6 +120,15 @@ class RecordedResult(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @final
+class KnownFailure(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What a plan has shown on nats-server. ``harms`` holds the exact sentence of each harm."""
+
+    id: str
+    title: str
+    harms: tuple[str, ...]
+
+
+@final
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A run in two phases: faults are active until ``heal_ms``, and the cluster then recovers until ``end_ms``.
 
@@ -124,6 +143,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     scenario: str = ""
     seed: int | None = None
     came_to: RecordedResult | None = None
+    known_failure: KnownFailure | None = None
 
     @property
     def server_names(self) -> tuple[str, ...]:

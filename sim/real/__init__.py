@@ -10,5 +10,5 @@ in real time, and every route and client connection passes through the simulated
 - ``monitoring`` samples leaders and counters, and ``final_state`` reads every replica at the end.
 - ``route_cues`` and ``nats_routes`` find Raft events in the route traffic, and ``settling`` ends a run early.
 - ``harms``, ``causes``, ``report`` and ``script`` turn a failed run into a bug report.
-- ``search`` generates plans, and plays many of them at once.
+- ``search`` plays many generated plans at once.
 """

@@ -1,14 +1,8 @@
-"""Tells the failures of real clusters apart by their conditions, and recognises the known ones of nats-server."""
+"""Tells the failures of real clusters apart by their conditions."""
 
 from __future__ import annotations
 
-import re
-import tomllib
-from functools import cache
-from importlib.resources import files
-from typing import Final, final
-
-import msgspec
+from typing import Final
 
 from sim import faults as f
 from sim.plans import actions as a
@@ -30,18 +24,6 @@ _CONDITIONS: Final[dict[str, tuple[type[object], ...]]] = {
 _SETTINGS: Final = {"workqueue": "a work queue", "interest": "interest retention", "memory": "memory storage"}
 
 
-@final
-class KnownFailure(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An entry of ``known_failures.toml``, which explains the fields."""
-
-    id: str
-    title: str
-    shows: frozenset[str]
-    conditions: frozenset[str] = frozenset()
-    any_of: frozenset[str] = frozenset()
-    pattern: str = ""
-
-
 def list_fault_kinds_and_features(plan: Plan) -> frozenset[str]:
     """Return the kinds of fault and the features in a plan. Those of a shrunk plan approximate a failure's cause."""
     steps = (*plan.faults, *(plan.clients or ()))
@@ -59,22 +41,3 @@ def list_fault_kinds_and_features(plan: Plan) -> frozenset[str]:
             case _:
                 pass
     return frozenset(found)
-
-
-@cache
-def read_known_failures() -> list[KnownFailure]:
-    """Return the known failures of the nats-server release that refjs follows."""
-    table = tomllib.loads(files("sim.real").joinpath("known_failures.toml").read_text("utf-8"))
-    return msgspec.convert(table["failure"], list[KnownFailure])
-
-
-def find_known_failure(symptom: str, plan: Plan, report: str) -> KnownFailure | None:
-    """Return the first known failure that explains ``symptom``, which is the name of a harm or a property's ID."""
-    conditions = list_fault_kinds_and_features(plan)
-    matches = (
-        each
-        for each in read_known_failures()
-        if symptom in each.shows and each.conditions <= conditions and re.search(each.pattern, report)
-        if not each.any_of or each.any_of & conditions
-    )
-    return next(matches, None)

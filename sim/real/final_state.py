@@ -88,21 +88,6 @@ class FinalState:
         placed = [Placed(self._at, name, self._stream_replica_servers(name)) for name in self._infos]
         return [*self._build_content_records(held, copies), *self._build_consumer_position_records(held), *placed]
 
-    def delete_streams(self) -> bool:
-        """Delete every stream, and return whether no server holds a replica afterwards."""
-        assert self._session is not None, "a server is running"
-        self._session.connect_with_retries()
-        names: set[str] = set()
-        for _ in range(_ATTEMPTS):
-            self._live.run_until(self._live.now + 2 * SECOND)  # Closed routes reconnect within this time.
-            names = {name for page in self._read_jsz_streams().values() for name in page or ()}
-            if not names:
-                break
-            for name in sorted(names):
-                self._request_with_failover(f"DELETE.{name}")
-        self._session.crash()
-        return not names
-
     def _request_with_failover(self, subject: str, body: bytes = b"") -> _Info:
         """Send a stream API request, and try other servers if it fails."""
         assert self._session is not None, "a server is running"

@@ -7,6 +7,8 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from refjs.core.types.profile import Profile
+from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.plans.actions import Action, AddStream, Converse, Crash, Play, Send, client_names, describe_action
 from sim.plans.plan import Plan
@@ -44,6 +46,18 @@ class NotPlayed:
 
     def __str__(self) -> str:
         return f"{self.step} ({self.reason}{self.instead and '; played as '}{self.instead})"
+
+
+def generate_playable_plan(rng: Rng, profile: Profile, *, can_upgrade: bool) -> Plan:
+    """Return a plan of the simulator's generator that real servers can play, and that a correct cluster survives."""
+    from sim.scenarios import real_time_plans  # noqa: PLC0415 - only a search needs the conformance suite's generator
+
+    while True:
+        whole = real_time_plans.generate_real_time_plan(rng, profile, can_upgrade=can_upgrade)
+        plan, _ = adapt_plan_to_real_servers(whole, can_upgrade=can_upgrade)
+        has_faults = not all(isinstance(each, f.HandOver) for each in plan.faults)
+        if has_faults and real_time_plans.is_survivable_on_any_server(plan):
+            return plan
 
 
 def adapt_plan_to_real_servers(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, list[NotPlayed]]:

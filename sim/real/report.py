@@ -15,7 +15,8 @@ from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND
 from refjs.support.terminal import escape_control_chars
 from sim.pictures.story import describe_real_run_steps
-from sim.real.causes import KnownFailure, find_known_failure, list_fault_kinds_and_features
+from sim.plans.plan import KnownFailure
+from sim.real.causes import list_fault_kinds_and_features
 from sim.real.final_state import END_OF_RUN
 from sim.real.harms import Harm, find_harms
 from sim.real.runner import RealRun
@@ -57,10 +58,16 @@ def build_reports(real: RealRun) -> list[Report]:
         return []
     logs = {path.stem: _read_log_warnings_and_errors(path) for path in sorted(real.folder.glob("n*.log"))}
     config = _read_shared_config(real.folder / "n1.conf")
-    return [_build_report(real, harm, logs, config) for harm in harms]
+    known = real.run.plan.known_failure
+    is_known = real.is_nats_server and known is not None and known.harms == tuple(each.sentence for each in harms)
+    return [
+        Report(harm, known if is_known else None, *_write_body_and_script(real, harm, logs, config)) for harm in harms
+    ]
 
 
-def _build_report(real: RealRun, harm: Harm, logs: dict[str, list[str]], config: dict[str, object]) -> Report:
+def _write_body_and_script(
+    real: RealRun, harm: Harm, logs: dict[str, list[str]], config: dict[str, object]
+) -> tuple[str, str]:
     plan, history = real.run.plan, real.run.history
     latency_ms = (plan.setup or Setup()).latency_ns / MILLISECOND
     violated = [each.property_id for each in real.run.result.verdicts if not each.ok]
@@ -92,9 +99,7 @@ def _build_report(real: RealRun, harm: Harm, logs: dict[str, list[str]], config:
         "## Reproduction",
         f"{usage} With refjs, use `refjs sim run --plan plan.yaml --start COMMAND`.",
     ]
-    evidence = "\n".join([harm.sentence, *sections, *(line for lines in logs.values() for line in lines)])
-    known = find_known_failure(harm.name, plan, evidence) if real.is_nats_server else None
-    return Report(harm, known, "\n\n".join(sections), script)
+    return "\n\n".join(sections), script
 
 
 def _format_code_block(lines: Iterable[str]) -> str:

@@ -154,15 +154,6 @@ def play_on_fleet(
     return RealRun(run, (), tuple(played.notes), played.versions, *more)
 
 
-def reset_fleet_for_next_plan(fleet: Fleet, plan: Plan, interrupted: threading.Event) -> bool:
-    """Prepare running servers for another plan with the same setup, and return whether they have no streams left."""
-    fleet.prepare_network(plan)
-    is_empty = FinalState(Live(World(0), fleet.relay.poller, interrupted), fleet, 0).delete_streams()
-    for host in fleet.remaining_hosts:
-        host.log.write_bytes(b"")
-    return is_empty
-
-
 def _check_playable(scenario: Scenario, plan: Plan, *, upgrades: bool) -> None:
     """Raise ``BadPlanError`` if nothing meaningful would be left of a run on real processes."""
     if scenario.guest is not None or scenario.name in _SIMULATED_ONLY:

@@ -46,6 +46,8 @@ def generate_reproduction_script(plan: Plan, history: History, harm: Harm, confi
         raise NotScriptableError("scripts cannot check for this harm")
     if setup.servers == 1 or setup.tags or not streams:
         raise NotScriptableError("scripts need a cluster without tags, and a stream")
+    if any(getattr(each, "config", {}).keys() & {"deliver_subject", "priority_groups"} for each in actions):
+        raise NotScriptableError("scripts cannot use push consumers or priority groups")
     steps = [(each.at_ms, _action_to_script_call(each)) for each in actions]
     steps += [
         step
@@ -126,7 +128,7 @@ def _action_to_script_call(action: a.Action) -> str:
             return _format_call("create", f"{action.stream}.{action.consumer}", config)
         case a.Publish() | a.Burst() | a.Contend() | a.KeyValue():
             return _writer_to_script_call(action)
-        case a.Pull():
+        case a.Pull() | a.Work():
             name = f"{action.stream}.{action.consumer}"
             return _format_call("consume", name, batch=action.batch, work=action.work_ms / 1000)
         case a.Scale():

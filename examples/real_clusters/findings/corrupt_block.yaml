@@ -1,4 +1,4 @@
-# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included corrupt_block.py.
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md.
 scenario: fuzz
 seed: 1
 setup: {servers: 3}
@@ -13,3 +13,9 @@ faults:
 - {at_ms: 6000, fault: bit_flips, lasting_ms: 700, target: n2, files: streams, bits: 1, last: true}
 heal_ms: 10000
 end_ms: 40000
+known_failure:
+  id: corrupt-block
+  title: A replica with a flipped bit in a message block cannot read or extend that block, and is not repaired.
+  harms:
+  - At least one replica lost 20 acknowledged messages.
+  - The replicas of a stream differ in 20 messages.

@@ -1,4 +1,4 @@
-# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included corrupt_snapshot.py.
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md.
 scenario: fuzz
 seed: 1
 setup: {servers: 3}
@@ -11,3 +11,8 @@ faults:
 - {at_ms: 9000, fault: bit_flips, lasting_ms: 500, target: n2, files: streams, bits: 1}
 heal_ms: 10000
 end_ms: 40000
+known_failure:
+  id: corrupt-snapshot
+  title: A replica with a corrupt Raft snapshot does not start, and is not repaired from its peers.
+  harms:
+  - A replica stayed 60 messages behind its peers.

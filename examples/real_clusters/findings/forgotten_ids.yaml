@@ -1,4 +1,4 @@
-# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included forgotten_ids.py.
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md.
 scenario: fuzz
 seed: 1
 setup: {servers: 3}
@@ -14,3 +14,8 @@ faults:
 - {at_ms: 6000, fault: lame_duck, lasting_ms: 1500, target: n3, grace_ms: 1000}
 heal_ms: 8000
 end_ms: 38000
+known_failure:
+  id: forgotten-ids
+  title: A restarted or new replica forgets the IDs of removed messages, so the stream accepts their duplicates.
+  harms:
+  - Deduplication failed for 3 publishes.

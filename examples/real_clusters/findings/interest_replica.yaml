@@ -1,4 +1,4 @@
-# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included interest_replica.py.
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md.
 scenario: fuzz
 seed: 1
 setup: {servers: 4, sync_interval: always}
@@ -10,3 +10,9 @@ faults:
 - {at_ms: 7000, fault: move, lasting_ms: 0, target: leader}
 heal_ms: 8000
 end_ms: 38000
+known_failure:
+  id: interest-replica
+  title: A new replica of an interest stream drops messages that a consumer still needs.
+  harms:
+  - At least one replica lost 5 acknowledged messages.
+  - The replicas of a stream differ in 5 messages.

@@ -1,4 +1,4 @@
-# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included late_purge.py.
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md.
 scenario: fuzz
 seed: 1
 setup: {servers: 3}
@@ -13,3 +13,8 @@ faults:
 - {at_ms: 5000, fault: pause, lasting_ms: 14000, target: n1}
 heal_ms: 20000
 end_ms: 50000
+known_failure:
+  id: late-purge
+  title: A purge that waited on an unreachable server is applied after its retry, and removes later messages.
+  harms:
+  - At least one replica lost 62 acknowledged messages.

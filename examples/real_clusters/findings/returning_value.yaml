@@ -9,3 +9,9 @@ faults:
 - {at_ms: 9000, fault: kill, lasting_ms: 700, target: n1}
 heal_ms: 10000
 end_ms: 35000
+known_failure:
+  id: returning-value
+  title: After a kill, a replica holds old values of a purged key again, which the history limit had removed.
+  harms:
+  - The replicas of a stream differ in 1 message.
+  - The cluster undid 1 confirmed removal.

@@ -1,4 +1,4 @@
-# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included undone_purge.py.
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md.
 scenario: fuzz
 seed: 1
 setup: {servers: 3, sync_interval: always}
@@ -11,3 +11,9 @@ faults:
 - {at_ms: 7000, fault: kill, lasting_ms: 500, target: n2}
 heal_ms: 8000
 end_ms: 38000
+known_failure:
+  id: undone-purge
+  title: A restarted replica does not replay a purge that has the option keep, so it holds the purged messages.
+  harms:
+  - The replicas of a stream differ in 15 messages.
+  - The cluster undid 1 confirmed removal.

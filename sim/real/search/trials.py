@@ -1,11 +1,11 @@
-"""The work that a search gives to its worker processes: playing plans, running scripts and simulating candidates."""
+"""The work that a search gives to its worker processes: playing plans and running scripts."""
 
 from __future__ import annotations
 
 import os
 import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -13,30 +13,20 @@ from tempfile import TemporaryDirectory
 from time import monotonic
 from typing import Final, final
 
-import msgspec
-
 from refjs.support.processes.pool import STOP_REQUESTED
 from refjs.support.processes.supervisor import kill_group, launch_process
-from sim import faults as f
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.clients.real_time import Live
-from sim.exploration.search import Execution, run_plan_with_coverage
-from sim.faults.machines import max_added_servers
 from sim.plans.plan import Plan
 from sim.real.fleet import Installation, NoLeaderError
 from sim.real.report import Report, build_reports
-from sim.real.runner import LAG_NS, RealRun, open_fleet, play_on_fleet, reset_fleet_for_next_plan
+from sim.real.runner import LAG_NS, RealRun, open_fleet, play_on_fleet
 from sim.real.script import REPRODUCED
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import with_profile
-from sim.scenarios.survivable_faults import destroys_synced_data
-from sim.shrinking import shift_events_earlier
-from sim.world.releases import Release
 from sim.world.world import World
 
 _SCRIPT_SECONDS: Final = 300
-_FIRST_ELECTION_MS: Final = 10_000
 
 
 @final
@@ -52,7 +42,6 @@ class Trial:
     other_violations: tuple[str, ...] = ()
     """The properties that a run without a harm violated."""
     obstacle: str = ""
-    is_cluster_new: bool = True
 
 
 def detect_server_version(installation: Installation) -> tuple[str, bool]:
@@ -69,29 +58,16 @@ def _read_version_from_new_cluster(installation: Installation) -> tuple[str, boo
         return fleet.versions["n1"], fleet.is_nats_server
 
 
-def leaves_cluster_unchanged(plan: Plan) -> bool:
-    """Return whether another plan can use the same servers afterwards."""
-    is_changed = any(isinstance(fault, f.Upgrade) or destroys_synced_data(fault) for fault in plan.faults)
-    return not is_changed and not max_added_servers(plan.faults)
-
-
-def play_plans_until_failure(installation: Installation, plans: Sequence[Plan]) -> list[Trial]:
-    """Play plans on one new cluster, until one of them does harm or the search stops."""
-    trials: list[Trial] = []
+def play_plan(installation: Installation, plan: Plan) -> Trial | None:
+    """Play a plan on a new cluster. Return None if the search stops first."""
     try:
-        with (
-            suppress(KeyboardInterrupt),
-            _use_temporary_folder(installation) as own,
-            open_fleet(own, plans[0]) as fleet,
-        ):
-            for plan in plans:
-                if trials and (trials[-1].reports or not reset_fleet_for_next_plan(fleet, plan, STOP_REQUESTED)):
-                    break
-                real = play_on_fleet(fleet, scenario_named(plan.scenario), plan, STOP_REQUESTED, ends_early=True)
-                trials.append(replace(find_harms_unless_stalled(real), is_cluster_new=not trials))
+        with _use_temporary_folder(installation) as own, open_fleet(own, plan) as fleet:
+            real = play_on_fleet(fleet, scenario_named(plan.scenario), plan, STOP_REQUESTED, ends_early=True)
+            return find_harms_unless_stalled(real)
+    except KeyboardInterrupt:
+        return None
     except (BadInputError, OSError) as error:
-        trials.append(Trial(plans[0], obstacle=str(error)))
-    return trials
+        return Trial(plan, obstacle=str(error))
 
 
 def find_harms_unless_stalled(real: RealRun) -> Trial:
@@ -108,7 +84,7 @@ def find_harms_unless_stalled(real: RealRun) -> Trial:
     return Trial(run.plan, reports, files | {"plan.yaml": run.plan.dump().encode()}, () if reports else violated)
 
 
-def run_reproduction_script(installation: Installation, plan: Plan, report: Report) -> list[Trial]:
+def run_reproduction_script(installation: Installation, plan: Plan, report: Report) -> Trial | None:
     """Make one attempt with a report's script in an empty folder. The trial has the report if the harm occurred."""
     commands = [shlex.join(each) for each in (installation.start, installation.upgrade_to) if each]
     with _use_temporary_folder(installation) as own:
@@ -120,17 +96,8 @@ def run_reproduction_script(installation: Installation, plan: Plan, report: Repo
         code = process.poll()
         kill_group(process)
     if code not in (0, REPRODUCED):
-        return [] if STOP_REQUESTED.is_set() else [Trial(plan, obstacle="a reproduction script did not finish")]
-    return [Trial(plan, {report.harm.name: report} if code else {})]
-
-
-def simulate_plans(plans: Sequence[Plan], release: Release) -> list[Execution]:
-    """Run plans on simulated servers that imitate a release. Those need time for their first election."""
-    delayed = [shift_events_earlier(with_profile(plan, release), -1, -_FIRST_ELECTION_MS) for plan in plans]
-    return [
-        msgspec.structs.replace(run_plan_with_coverage(each), plan=plan)
-        for each, plan in zip(delayed, plans, strict=True)
-    ]
+        return None if STOP_REQUESTED.is_set() else Trial(plan, obstacle="a reproduction script did not finish")
+    return Trial(plan, {report.harm.name: report} if code else {})
 
 
 @contextmanager

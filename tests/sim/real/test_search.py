@@ -14,45 +14,54 @@ from random import Random
 import pytest
 
 from refjs.cli.main import main
+from refjs.core.types.profile import DEFAULT, profile
 from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.plans import actions as a
 from sim.plans.plan import Plan, check, parse_plan
-from sim.real.causes import KnownFailure, list_fault_kinds_and_features, read_known_failures
+from sim.real.causes import list_fault_kinds_and_features
 from sim.real.configuration import Tuning
 from sim.real.fleet import Fleet, Installation, NoLeaderError
 from sim.real.harms import Harm
-from sim.real.playable import adapt_plan_to_real_servers
+from sim.real.playable import adapt_plan_to_real_servers, generate_playable_plan
 from sim.real.report import Report
 from sim.real.route_cues import VISIBLE_CUES
-from sim.real.search.findings import Finding, Findings
+from sim.real.search.findings import Finding, Findings, OnControl
 from sim.real.search.load import LoadGauge
-from sim.real.search.plans import generate_real_plan, generate_setup
-from sim.real.search.trials import Trial, detect_server_version, simulate_plans
-from sim.world.releases import Release
+from sim.real.search.trials import Trial, detect_server_version
+from sim.scenarios.registry import scenario_named
+from sim.scenarios.scenario import run
+from sim.shrinking import shift_events_earlier
 
 NEEDED = f.LostDisk(2_000, 500, "n2"), f.Kill(3_000, 500, "n1")
 LARGE = Plan(9_001, 59_001, (f.Pause(1_000, 500), *NEEDED, f.Partition(4_000, 5_000)), a.default_workload())
-KNOWN = KnownFailure("old", "An old bug.", frozenset({"lost"}))
 
 
 def generate_plans(count: int) -> list[Plan]:
     rng = Rng(1)
-    return [generate_real_plan(rng, generate_setup(rng), can_upgrade=True) for _ in range(count)]
+    return [generate_playable_plan(rng, DEFAULT, can_upgrade=True) for _ in range(count)]
 
 
-def fail(plan: Plan, harm: str = "lost", kind: Kind = Kind.SAFETY, known: KnownFailure | None = None) -> Trial:
-    return Trial(plan, {harm: Report(Harm(harm, kind, "Harm.", ""), known, "", "")})
+def fail(plan: Plan, harm: str = "lost", kind: Kind = Kind.SAFETY) -> Trial:
+    return Trial(plan, {harm: Report(Harm(harm, kind, "Harm.", ""), None, "", "")})
 
 
-def investigate(finding: Finding | None, play: Callable[[Plan], Trial]) -> Finding:
+def investigate(
+    finding: Finding | None, play: Callable[[Plan], Trial], control: Callable[[Plan], Trial] = Trial
+) -> Finding:
     assert finding is not None
     rounds = finding.replay_and_shrink()
     with suppress(StopIteration):
         jobs = next(rounds)
         while True:
-            jobs = rounds.send([play(job) for job in jobs if isinstance(job, Plan)])
+            jobs = rounds.send(
+                [
+                    control(job.plan) if isinstance(job, OnControl) else play(job)
+                    for job in jobs
+                    if not isinstance(job, Report)
+                ]
+            )
     return finding
 
 
@@ -62,23 +71,31 @@ def fail_with_needed_faults(plan: Plan) -> Trial:
 
 
 def test_generated_plans_are_playable_and_cover_every_condition_and_event() -> None:
-    """No step of a generated plan is dropped on real servers, and the known failures use existing conditions."""
+    """No step of a generated plan is dropped on real servers."""
     plans = generate_plans(200)
     for plan in plans:
         check(plan)
-        assert adapt_plan_to_real_servers(plan, can_upgrade=True) == (plan, [])
+        assert adapt_plan_to_real_servers(plan, can_upgrade=True)[0] == plan
     assert all(parse_plan(plan.dump()) == plan for plan in plans[:10])
     conditions = {each for plan in plans for each in list_fault_kinds_and_features(plan)}
-    assert len(conditions) == 16
-    assert all(each.conditions | each.any_of <= conditions | {"info requests"} for each in read_known_failures())
+    assert len(conditions) == 17
     assert {each.cue for plan in plans for each in plan.faults if isinstance(each, f.Ambush)} == set(VISIBLE_CUES)
 
 
 def test_simulated_refjs_survives_a_generated_plan() -> None:
-    """The simulator returns the plan with its original times, and the behaviour that it covered."""
-    plan = generate_real_plan(Rng(2), generate_setup(Rng(2)), can_upgrade=False)
-    (run,) = simulate_plans([plan], Release.SAFE)
-    assert (run.plan, run.kind, bool(run.coverage)) == (plan, Kind.OK, True)
+    """The stretched times and the drawn settings cause no false alarm. Simulated servers need a first election."""
+    plan = shift_events_earlier(generate_playable_plan(Rng(2), DEFAULT, can_upgrade=False), -1, -10_000)
+    assert run(scenario_named(plan.scenario), 1, plan).result.kind is Kind.OK
+
+
+def test_plans_use_settings_from_the_field_tables_only_if_the_release_has_them() -> None:
+    """The simulator's own generator never draws ``deny_delete`` or ``allow_msg_ttl`` for these streams."""
+    rng, names = Rng(1), {}
+    for release in ("2.10.25", "2.15.4"):
+        plans = [generate_playable_plan(rng, profile(release), can_upgrade=False) for _ in range(30)]
+        names[release] = {name for plan in plans for each in plan.clients or () for name in getattr(each, "config", ())}
+    assert {"deny_delete", "inactive_threshold"} <= names["2.10.25"] & names["2.15.4"]
+    assert {"allow_msg_ttl", "allow_atomic"} <= names["2.15.4"] - names["2.10.25"]
 
 
 def test_reliable_failure_shrinks_to_the_needed_faults() -> None:
@@ -100,14 +117,6 @@ def test_unreliable_failure_shrinks_without_losing_a_needed_fault() -> None:
     assert shrunk.count(NEEDED) > 15
 
 
-def test_new_failure_does_not_shrink_into_a_known_one() -> None:
-    """A smaller plan is rejected if its harm has a known cause."""
-    finding = investigate(
-        Finding(1, "lost", fail(LARGE)), lambda plan: fail(plan, known=None if plan == LARGE else KNOWN)
-    )
-    assert finding.trial.plan == LARGE
-
-
 @pytest.mark.parametrize(("kind", "counts"), [(Kind.LIVENESS, False), (Kind.SAFETY, True)])
 def test_failure_that_never_recurs_counts_only_if_it_violates_safety(kind: Kind, *, counts: bool) -> None:
     """One missed deadline is no finding."""
@@ -116,10 +125,10 @@ def test_failure_that_never_recurs_counts_only_if_it_violates_safety(kind: Kind,
 
 
 def test_failures_with_one_cause_merge_after_shrinking() -> None:
-    """Another harm, other conditions and a known cause each keep their own finding."""
+    """Another harm and other conditions each keep their own finding."""
     findings, small = Findings(), Plan(1, 2, NEEDED, (a.AddStream(0), a.Purge(1)))
     first, second = findings.add_failure(fail(LARGE)), findings.add_failure(fail(small))
-    for other in (fail(small, "crash"), fail(Plan(1, 2, (f.Pause(1, 1),))), fail(small, known=KNOWN)):
+    for other in (fail(small, "crash"), fail(Plan(1, 2, (f.Pause(1, 1),)))):
         assert findings.add_failure(other) is not None
     assert findings.merge_duplicates() == []
 
@@ -127,7 +136,7 @@ def test_failures_with_one_cause_merge_after_shrinking() -> None:
 
     assert findings.merge_duplicates() == [second]
     assert findings.add_failure(fail(small)) is None
-    assert (first.plans, len(findings.all)) == (3, 4)
+    assert (first.plans, len(findings.all)) == (3, 3)
 
 
 def test_acks_without_a_sequence_form_one_finding_under_any_conditions() -> None:
@@ -163,6 +172,9 @@ def test_only_idle_time_leaves_room_for_another_cluster(tmp_path: Path, column: 
         (["--start", "nats-server"], "--start must contain {config}"),
         (["--start", "true {config}", "--scenario", "fuzz"], "--scenario applies only to simulated servers"),
         (["--upgrade-to", "true {config}"], "add --start"),
+        (["--control", "true {config}"], "add --start"),
+        (["--start", "true {config}", "--control", "true"], "--control must contain {config}"),
+        (["--start", "a {config}", "--control", "b {config}", "--upgrade-to", "c {config}"], "cannot be combined"),
     ],
 )
 def test_search_with_unusable_options_exits_with_code_2(

@@ -1,0 +1,148 @@
+"""Turns the plans of the ``fuzz`` scenario into plans for servers whose timeouts cannot be shortened.
+
+Every time of a plan is stretched. Streams and consumers get further settings from the generator of the conformance
+suite, which reads the server's own field tables. A field that is added to the server is therefore drawn here too.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from msgspec.structs import asdict, replace
+
+from refjs.conform.families.needs import api_level_of_field_or_header
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.generator.values import draw_fields
+from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG
+from refjs.core.types.profile import Profile
+from refjs.core.types.rng import Rng
+from refjs.core.types.units import MILLISECOND
+from sim import faults as f
+from sim.clients.workload import stream_config_of
+from sim.plans import actions as a
+from sim.plans.plan import Plan
+from sim.scenarios.coincidences import with_timed_fault_pattern
+from sim.scenarios.field_generator import generate_fault_or_action, pick_one
+from sim.scenarios.options import Config, consumer_config_if_accepted, stream_config_if_accepted
+from sim.scenarios.plan_generator import BEGIN_MS, generate_complete_plan, plan_names_and_time_range
+from sim.scenarios.survivable_faults import assess_survivability
+from sim.world.releases import Release
+from sim.world.setup import Setup
+
+Timed = TypeVar("Timed", bound=f.Fault | a.Action)
+
+_STRETCH: Final = 6
+"""The factor that turns the generator's time for an election into that of nats-server."""
+_HEAL_MAX_MS: Final = 45_000
+_RECOVERY_MS: Final = 50_000
+"""The time for two elections of the meta leader, two of a stream's leader, and the clients' retries."""
+_FIRST_FAULT_MS: Final = 3_000
+_ODDS: Final = 0.3
+"""The probability that a plan uses a setting from the field tables."""
+_DURATIONS: Final = ("ack_wait", "priority_timeout", "backoff")
+_EXPIRING: Final = frozenset({"max_age", "duplicate_window"})
+"""Real replicas apply these limits by their own clocks, so they may differ without a bug."""
+_NOT_FOR_STREAMS: Final = _EXPIRING | {
+    # The plan's clients and faults depend on these settings.
+    "name", "subjects", "retention", "num_replicas", "placement", "mirror", "sources", "allow_direct", "mirror_direct",
+    "allow_rollup_hdrs", "allow_atomic", "max_consumers", "consumer_limits", "no_ack", "sealed", "deny_purge",
+    # The checkers cannot predict what these settings store or refuse.
+    "first_seq", "max_msg_size", "discard_new_per_subject", "subject_transform", "republish", "allow_msg_counter",
+    "subject_delete_marker_ttl", "persist_mode", "pedantic",
+}  # fmt: skip
+_NOT_FOR_CONSUMERS: Final = frozenset({
+    # The plan's clients depend on these settings.
+    "name", "durable_name", "ack_policy", "ack_wait", "backoff", "max_deliver", "headers_only", "flow_control",
+    "deliver_subject", "deliver_group", "idle_heartbeat", "max_batch", "max_bytes", "max_waiting", "rate_limit_bps",
+    "priority_groups", "priority_policy", "priority_timeout", "filter_subject", "filter_subjects", "direct", "sourcing",
+    # The checkers cannot predict what these settings deliver, or what a restart leaves of the consumer.
+    "deliver_policy", "opt_start_seq", "opt_start_time", "replay_policy", "pause_until", "mem_storage", "num_replicas",
+})  # fmt: skip
+
+
+def generate_real_time_plan(rng: Rng, profile: Profile, *, can_upgrade: bool) -> Plan:
+    """Return a plan for a cluster of the release ``profile``. It may have faults that only the simulator can play."""
+    while True:
+        plan = with_timed_fault_pattern(rng, generate_complete_plan(rng))
+        servers, heal_ms = (plan.setup or Setup()).servers, _stretch_time(plan.heal_ms) + _FIRST_FAULT_MS
+        actions = [each for each in plan.clients or () if not isinstance(each, a.Examination | a.Send)]
+        if servers > 1 and heal_ms <= _HEAL_MAX_MS and all(_is_supported(each, profile) for each in actions):
+            break
+    scope, faults = plan_names_and_time_range(plan), list(plan.faults)
+    if rng.below(3) == 0:  # Snapshots and recovery from damage need these faults, which the generator seldom draws.
+        restarts: tuple[type[f.Fault], ...] = f.LameDuck, f.BitFlips, f.BitFlips, f.LostDisk
+        faults.append(generate_fault_or_action(rng, pick_one(rng, restarts), scope))
+    if can_upgrade and rng.below(3) == 0:
+        faults.append(generate_fault_or_action(rng, f.Upgrade, scope, profile=Release.NATS_2_15, lasting_ms=1_500))
+    # Known first leaders give the named servers the same roles in each replay.
+    handovers = (f.HandOver(_FIRST_FAULT_MS // 2, 0, stream, to="n1") for stream in scope.streams)
+    stretched = [_stretch_step(each, _FIRST_FAULT_MS) for each in faults]
+    draft = Draft(rng.below(1 << 32), 0, profile, {Option.BOUNDARIES: False, Option.TIME: False})
+    clients = _add_drawn_settings(draft, [_stretch_settings(_stretch_step(each, 0)) for each in actions])
+    latency_ns = pick_one(rng, (1, 5, 20)) * MILLISECOND  # A high latency widens the windows for races.
+    sync_interval, tags = pick_one(rng, ("", "", "always")), (plan.setup or Setup()).tags
+    setup = Setup(servers, latency_ns, tags=tags, sync_interval=sync_interval)
+    return Plan(heal_ms, heal_ms + _RECOVERY_MS, (*handovers, *stretched), clients, setup, "fuzz", rng.below(1 << 32))
+
+
+def is_survivable_on_any_server(plan: Plan) -> bool:
+    """Count each removed peer as a lost disk, and each restart too if a stream is in memory."""
+    actions = plan.clients or ()
+    losses = [each.server for each in actions if isinstance(each, a.RemovePeer)]
+    if any(isinstance(each, a.AddStream) and each.config.get("storage") == "memory" for each in actions):
+        for fault in plan.faults:
+            if isinstance(fault, f.Kill | f.LameDuck | f.RollingRestart | f.Upgrade | f.Reconfigure | f.BitFlips):
+                losses += fault.servers()
+            elif isinstance(fault, f.Ambush) and fault.blow not in (f.Blow.PARTITION, f.Blow.PAUSE):
+                return False
+    worse = replace(plan, faults=(*plan.faults, *(f.LostDisk(0, 0, server) for server in losses)))
+    return assess_survivability(worse, plan.setup or Setup()).survivable
+
+
+def _is_supported(action: a.Action, profile: Profile) -> bool:
+    names = ["pause_until"] if isinstance(action, a.PauseConsumer) else list(getattr(action, "config", {}))
+    if getattr(action, "config", {}).get("priority_policy") == "prioritized":
+        names.append("priority")
+    return all(api_level_of_field_or_header(name) <= profile.api_level for name in names)
+
+
+def _stretch_time(at_ms: int) -> int:
+    """Leave out the first election, because a real plan begins when the cluster has a meta leader."""
+    return max(0, at_ms - BEGIN_MS) * _STRETCH
+
+
+def _stretch_step(step: Timed, delay_ms: int) -> Timed:
+    times = {name: value * _STRETCH for name, value in asdict(step).items() if name.endswith("_ms")}
+    return replace(step, **times | {"at_ms": _stretch_time(step.at_ms) + delay_ms})
+
+
+def _stretch_settings(action: a.Action) -> a.Action:
+    if not isinstance(action, a.AddStream | a.AddConsumer | a.Update):
+        return action
+    config = {name: value for name, value in action.config.items() if name not in _EXPIRING}
+    for name in _DURATIONS:
+        if isinstance(value := config.get(name), int):
+            config[name] = value * _STRETCH
+        elif isinstance(value, list):
+            config[name] = [each * _STRETCH for each in value]
+    return replace(action, config=config)
+
+
+def _add_drawn_settings(draft: Draft, actions: list[a.Action]) -> tuple[a.Action, ...]:
+    """Add drawn settings to each stream and consumer that is not a copy, unless a server would refuse them."""
+    streams: dict[str, Config] = {}
+    for index, action in enumerate(actions):
+        if isinstance(action, a.AddStream) and not (action.mirror or action.sources):
+            # A stream that is created again gets the same settings, because a retry may repeat either request.
+            drawn: Config = {**draw_fields(draft, STREAM_CONFIG, _ODDS, without=_NOT_FOR_STREAMS)}
+            varied = replace(action, config=streams.get(action.stream, drawn | action.config))
+            if stream_config_if_accepted(stream_config_of(varied)) is not None:
+                actions[index], streams[action.stream] = varied, varied.config
+        elif isinstance(action, a.AddConsumer) and action.stream in streams:
+            config = {**draw_fields(draft, CONSUMER_CONFIG, _ODDS, without=_NOT_FOR_CONSUMERS), **action.config}
+            stream = stream_config_if_accepted({"name": action.stream} | streams[action.stream])
+            whole = {"name": action.consumer, "durable_name": action.consumer, "ack_policy": "explicit"} | config
+            if stream is not None and consumer_config_if_accepted(whole, stream) is not None:
+                actions[index] = replace(action, config=config)
+    return tuple(actions)
