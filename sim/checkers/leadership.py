@@ -13,7 +13,7 @@ from refjs.core.types.units import MILLISECOND, Nanos
 from sim.checkers.evidence import DELETIONS, Evidence, Publish, describe_pull_request
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
-from sim.plans.actions import Backup, Converse, Meddle, Play
+from sim.plans.actions import Backup, Converse, Meddle, Play, Survey
 from sim.wording import format_count
 from sim.world.world import NEVER
 
@@ -117,7 +117,7 @@ def _may_be_client_caused_election(evidence: Evidence, group: str, when: Nanos) 
     """
     slack, quiet_at = evidence.bounds.leader_ns, evidence.quiet_at or 0
     actions = () if evidence.plan is None else evidence.plan.clients or ()
-    starts = [each.at_ms * MILLISECOND for each in actions if isinstance(each, Converse | Play | Backup)]
+    starts = [each.at_ms * MILLISECOND for each in actions if isinstance(each, Converse | Play | Backup | Survey)]
     starts += [each.try_ms * MILLISECOND for each in actions if isinstance(each, Meddle)]
     if any(start <= when for start in starts if start >= quiet_at) or (
         starts and _is_unplanned_stream_group(evidence, group)

@@ -20,7 +20,7 @@ from sim.checkers.origins import mirror_and_source_origins
 from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
-from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Vary
+from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Survey, Vary
 from sim.wording import format_count, join_with_and
 
 _DIGEST_SHOWN: Final = 16
@@ -133,7 +133,7 @@ def check_no_phantom_messages(evidence: Evidence) -> Verdict:
 def _has_unrecorded_publisher(evidence: Evidence) -> bool:
     """Return whether the plan has a client that publishes to streams of its own without recording the messages."""
     actions = () if evidence.plan is None else evidence.plan.clients or ()
-    return any(isinstance(action, Backup | Converse | Play | Send | Vary) for action in actions)
+    return any(isinstance(action, Backup | Converse | Play | Send | Survey | Vary) for action in actions)
 
 
 def _format_unexpected_value_violation(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:

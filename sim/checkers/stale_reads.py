@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple, final
 
 from refjs.core.types.units import Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, Read
+from sim.checkers.evidence import DELETIONS, Evidence, Publish, Read
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import ENDS_LEAD, had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
@@ -97,6 +97,7 @@ def check_no_stale_reads(evidence: Evidence) -> Verdict:
     for stream, reads in evidence.reads.items():
         led = [mark for mark in evidence.marks if mark.mark is Mark.LED and f"/{stream}-" in mark.group]
         removals = Removals(evidence, stream)
+        findings += _find_wrong_values(evidence, stream, reads)
         written: dict[str, list[Publish]] = {}
         for publish in evidence.publishes.get(stream, []):
             if (
@@ -118,6 +119,20 @@ def check_no_stale_reads(evidence: Evidence) -> Verdict:
                 actual = f"it found {read.value} at sequence {read.seq}" if read.seq else "it found nothing"
                 findings.append(format_violation(read.completed, read, expected=f"the value of {last}", actual=actual))
     return verdict_from_findings("P15", P15, findings, examined=examined)
+
+
+def _find_wrong_values(evidence: Evidence, stream: str, reads: list[Read]) -> list[Finding]:
+    """Return a violation for each read whose value is not the one that was acknowledged with its sequence."""
+    if any(each.record.target == stream for each in evidence.asked(*DELETIONS)):
+        return []  # A stream that is created again uses its sequences again.
+    acked = {p.seq: p for p in evidence.publishes.get(stream, []) if p.outcome is Outcome.OK and not p.duplicate}
+    return [
+        format_violation(
+            read.completed, read, expected=f"the value of {acked[read.seq]}", actual=f"it found {read.value}"
+        )
+        for read in reads
+        if read.value and read.seq in acked and read.value != acked[read.seq].value
+    ]
 
 
 def _last_acked_publish(written: list[Publish], until: Nanos) -> Publish | None:

@@ -40,13 +40,13 @@ class Requester:
         self.last = ""
         """A description of the latest request, for the report of a wrong response."""
 
-    def request(self, subject: str, body: bytes) -> bytes:
+    def request(self, subject: str, body: bytes, headers: bytes = b"") -> bytes:
         """Send a request and return the response payload."""
         heard: list[Answer] = []
         self.last = truncate_for_quote(
             f"request {subject} {body.decode(errors='replace') if body.startswith(b'{') else ''}".strip()
         )
-        self._session.request(subject.encode(), body, heard.append, timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject.encode(), body, heard.append, timeout_ns=API_TIMEOUT_NS, headers=headers)
         if not self._world.wait(self._world.now + API_TIMEOUT_NS, lambda: bool(heard)):
             raise RunOverError
         answer = heard[0] if heard else NoAnswer.TIMED_OUT

@@ -42,7 +42,7 @@ from sim.clients.script_differences import (
     first_inactivity_timer_shift_time,
     first_timing_sensitive_time,
 )
-from sim.clients.script_excuses import is_allowed_difference
+from sim.clients.script_rules import is_allowed_difference
 from sim.clients.script_steps import (
     WrongResponse,
     comparable_responses,

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Literal, final
+
+import msgspec
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
@@ -29,6 +30,19 @@ _CHANGES: Final[tuple[Literal["open", "close", "revoke", "delete"], ...]] = (
 _TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 _PROBE_EVERY_NS: Final[Nanos] = SECOND
 _PROBE_TIMEOUT_NS: Final[Nanos] = 4 * SECOND
+
+
+@final
+class _Server(msgspec.Struct, frozen=True):
+    name: str = ""
+
+
+@final
+class _Confirmation(msgspec.Struct, frozen=True):
+    """The response to an account change. ``data`` is None if the change failed."""
+
+    data: object = None
+    server: _Server = _Server()
 
 
 @final
@@ -80,13 +94,14 @@ class Tenants:
 
     def _retry_or_send_next_change(self, subject: bytes, token: str, answer: Answer) -> None:
         """Repeat a change until a server confirms it, and send the next change through the next server."""
-        reply = {} if isinstance(answer, NoAnswer) or no_responders(answer) else json.loads(answer.payload)
+        payload = b"{}" if isinstance(answer, NoAnswer) or no_responders(answer) else answer.payload
+        reply = msgspec.json.decode(payload, type=_Confirmation)
         if answer is not NoAnswer.UNSENT:
             self._session.switch_to_next_server()
-        if "data" not in reply:
+        if reply.data is None:
             self._app.world.after(RETRY_NS, partial(self._send_account_change, subject, token))
             return
-        self._app.history.add(AccountChanged(self._app.history.now, self._number, reply["server"]["name"]))
+        self._app.history.add(AccountChanged(self._app.history.now, self._number, reply.server.name))
         # JWTs have a resolution of one second, so a shorter pause could give two changes the same issue time.
         self._app.world.after(SECOND + self._rng.below(2_000) * MILLISECOND, self._make_random_account_change)
 

@@ -25,6 +25,7 @@ from sim.clients.inspector import Inspector
 from sim.clients.ordered_consumer import OrderedConsumer
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
+from sim.clients.surveyor import Surveyor
 from sim.clients.varied_stream import VariedStream
 from sim.clients.writers import Burster, KeyWriter
 from sim.plans.actions import (
@@ -58,6 +59,7 @@ from sim.plans.actions import (
     Send,
     Serving,
     Step,
+    Survey,
     Update,
     UpdateConsumer,
     Vary,
@@ -99,7 +101,7 @@ class Workload:
         self._awaited = {_name_created_by_action(action) for action in actions} - {""}
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
-        self._vector_clients: deque[VectorClient | ScriptPlayer | BackupClient | ConcurrentAdmin] = deque()
+        self._vector_clients: deque[VectorClient | ScriptPlayer | BackupClient | ConcurrentAdmin | Surveyor] = deque()
 
     def start(self) -> None:
         """Schedule every action of the plan."""
@@ -151,7 +153,7 @@ class Workload:
                 self._run_when_created(needed, partial(self._run_admin_action, action))
             case Crash():
                 self._crash_and_restart_client(action)
-            case Converse() | Play() | Meddle():
+            case Converse() | Play() | Meddle() | Survey():
                 self._queue_and_run_blocking_client(action)
             case Backup():
                 self._run_when_created(action.stream, partial(self._queue_and_run_blocking_client, action))
@@ -169,6 +171,8 @@ class Workload:
             self._vector_clients.append(BackupClient(self._app, action, number))
         elif isinstance(action, Meddle):
             self._vector_clients.append(ConcurrentAdmin(self._app, action, number))
+        elif isinstance(action, Survey):
+            self._vector_clients.append(Surveyor(self._app, action, number))
         elif isinstance(action, Play):
             from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need refjs.conform
 

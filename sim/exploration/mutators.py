@@ -46,6 +46,7 @@ SHARES: Final = {
     "traces_small": 12,
     "vectors": 1,
     "concurrent_admin": 3,
+    "surveys": 3,
     "corruption": 1,
     "corruption_small": 1,
     "replacement": 1,

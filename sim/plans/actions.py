@@ -367,6 +367,18 @@ class Meddle(_Action, tag="meddle", frozen=True):
 
 
 @final
+class Survey(_Action, tag="survey", frozen=True):
+    """A client checks core deliveries on shared subjects, stream lists and counter totals, on every server.
+
+    The checks take about three seconds, and count only after the cluster has recovered from its faults. ``seed``
+    selects the subscriptions and the increments.
+    """
+
+    client: Name
+    seed: Number = 0
+
+
+@final
 class Purge(_Action, tag="purge", frozen=True):
     """An administrator purges a stream, or only ``subject``, and keeps the last ``keep`` messages.
 
@@ -476,6 +488,7 @@ Action: TypeAlias = (
     | Play
     | Backup
     | Meddle
+    | Survey
     | Crash
     | Step
     | CrashService
@@ -483,7 +496,7 @@ Action: TypeAlias = (
 
 Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
 """The workload actions that a named client performs."""
-Examination: TypeAlias = Converse | Play | Backup | Meddle
+Examination: TypeAlias = Converse | Play | Backup | Meddle | Survey
 """The actions that test the server step by step. Each of these actions starts after the previous one has finished."""
 
 
@@ -535,7 +548,7 @@ def describe_action(action: Action) -> str:
             return f"{action.stream} is scaled to {_format_replica_count(action.replicas)}"
         case Ask():
             return f"the administrator sends {action.request}{_format_config(action.body)}"
-        case Converse() | Play() | Backup() | Meddle():
+        case Converse() | Play() | Backup() | Meddle() | Survey():
             return f"{action.client} {_describe_test_action(action)}"
         case Crash():
             return f"{action.client} crashes and restarts {action.lasting_ms / 1000:g} s later"
@@ -561,6 +574,8 @@ def _describe_test_action(action: Examination) -> str:
             return f"backs up {action.stream} and restores it{how} as {action.copy}{before}"
         case Meddle():
             return f"makes {format_count(action.count, 'random change')} to its own streams"
+        case Survey():
+            return "checks core deliveries, stream lists and counter totals"
 
 
 def _describe_workload_action(action: Serving) -> str:

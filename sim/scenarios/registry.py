@@ -50,6 +50,7 @@ from sim.scenarios.power_cuts import power_cuts, standalone
 from sim.scenarios.raft_group import raft_fuzz, raft_group, raft_steps
 from sim.scenarios.retention import retention
 from sim.scenarios.scenario import Scenario
+from sim.scenarios.surveys import surveys
 from sim.scenarios.whatif import whatif
 from sim.scenarios.workloads import workloads
 
@@ -84,6 +85,7 @@ _ALL: Final = (
     conformance_vector_scenario(),
     conformance_trace_scenario(),
     concurrent_admin(),
+    surveys(),
     corruption(),
     with_small_thresholds(fuzz()),
     with_small_thresholds(varied_configs_scenario()),

@@ -27,6 +27,7 @@ from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
 from sim.scenarios.crashes import record_from_exception
 from sim.scenarios.run_checks import CustomChecker, check_run
 from sim.scenarios.survivable_faults import assess_survivability
+from sim.scenarios.watchdog import raise_if_stalled
 from sim.world.capture import Capture
 from sim.world.network import Network
 from sim.world.releases import Release
@@ -176,13 +177,15 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     started = process_time()
     world = World(seed)
     history = History(world, capture=Capture(world) if capture or film else None)
+    # A user's application may compute for as long as it likes.
+    watchdog = raise_if_stalled(world, len(plan.server_names)) if scenario.guest is None else nullcontext()
     try:
-        with infrequent_gc(), scenario.within():
+        with infrequent_gc(), scenario.within(), watchdog:
             _execute_plan(scenario, world, history, plan)
     except (BadPlanError, BdbQuit):  # A debugger raises BdbQuit when the user quits.
         raise
     except StuckError as error:
-        history.add(Failed(world.now, "time", (str(error),)))
+        history.add(Failed(world.now, "time", (str(error),), record_from_exception(world.now, error).request))
     except Exception as error:  # noqa: BLE001 - any exception in the core is a violation of this run only
         crash = record_from_exception(world.now, error)
         history.add(crash if scenario.guest is None else msgspec.structs.replace(crash, what="simulator"))

@@ -9,7 +9,7 @@ from refjs.conform.traces.compare import ANY_TIME, Mismatch
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Restart
 from sim.clients.script_differences import Difference, first_inactivity_timer_shift_time
-from sim.clients.script_excuses import is_allowed_difference
+from sim.clients.script_rules import is_allowed_difference
 from sim.clients.scripts import ADDED, with_pauses
 
 
@@ -79,3 +79,27 @@ def test_restart_excuses_a_difference_only_if_it_postpones_an_idle_consumers_del
     since = first_inactivity_timer_shift_time(baseline, faulted, TOLERANCE)
 
     assert since == (baseline.steps[-1].at - TOLERANCE if is_excused else ANY_TIME)
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "place", "expected"),
+    [
+        ("STREAM.INFO.%C", "[0].json.state.messages", True),
+        ("STREAM.INFO.%C", "[0].json.config.max_msgs", False),
+        ("STREAM.INFO.%S", "[0].json.state.messages", False),
+        ("DIRECT.GET.%S", "[0].text", True),
+        ("DIRECT.GET.%T", "[0].text", False),
+    ],
+)
+def test_mirror_of_a_recreated_stream_explains_only_the_replies_that_it_affects(
+    endpoint: str, place: str, *, expected: bool
+) -> None:
+    """The origin's own info, and a direct get for a stream without a mirror, must match."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.create("%C", subjects=[], mirror={"name": "%S"})
+    builder.ask("STREAM.DELETE.%S")
+    builder.create()
+    builder.add(Restart(at=builder.now, kill=True, client=ADDED))
+    found = Difference(builder.now, Mismatch(builder.ask(endpoint), place, 0, 1))
+    assert is_allowed_difference(builder.trace(), found, is_recorded=False) is expected
