@@ -15,3 +15,9 @@ faults:
 - {at_ms: 7000, fault: kill, lasting_ms: 500, target: n3}
 heal_ms: 9000
 end_ms: 39000
+known_failure:
+  id: acked-message-kept
+  title: After restarts, one replica of a work queue keeps messages that were acknowledged.
+  harms:
+  - The replicas of a stream differ in 21 messages.
+  - A stream kept 21 messages after the last ack.
