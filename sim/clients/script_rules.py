@@ -68,10 +68,19 @@ def _shows_early_retry_of_copy(steps: Sequence[Step], asked: Request, place: str
         return True
     if status and status[1] == "lag" and _occur_in_order(steps, may_refuse_copies, _is_fault):
         return True
-    copies = [_read_field(step, "name") for step in steps if _configures_copy(step)]
-    is_about_copy = _is_request(asked, "STREAM.INFO") and _stream_name_of(asked, "STREAM.INFO") in copies
     is_recreated = _occur_in_order(steps, _configures_copy, deletes, creates, _is_fault)
-    return is_about_copy and is_recreated and ".config" not in place
+    return is_recreated and _is_request(asked, "STREAM.INFO") and _depends_on_copying(steps, asked, place)
+
+
+def _depends_on_copying(steps: Sequence[Step], asked: Request, place: str) -> bool:
+    """Return whether a field of a stream info changes when a copy connects to its origin.
+
+    The origin gains a consumer. If that consumer's acks remove messages, the origin's whole state changes too.
+    """
+    name = _stream_name_of(asked, "STREAM.INFO")
+    own = [step for step in steps if _read_field(step, "name") == name]
+    is_affected = any(_configures_copy(step) or _read_field(step, "retention") not in (None, "limits") for step in own)
+    return place.endswith(".consumer_count") or (is_affected and ".config" not in place)
 
 
 def _quotes_erased_id(steps: Sequence[Step], asked: Request, place: str) -> bool:

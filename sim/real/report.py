@@ -20,7 +20,7 @@ from sim.real.causes import list_fault_kinds_and_features
 from sim.real.final_state import END_OF_RUN
 from sim.real.harms import Harm, find_harms
 from sim.real.runner import RealRun
-from sim.real.script import NotScriptableError, generate_reproduction_script
+from sim.real.script import OMITTED, NotScriptableError, generate_reproduction_script
 from sim.wording import join_with_and
 from sim.world.setup import Setup
 
@@ -74,6 +74,7 @@ def _write_body_and_script(
     try:
         script = generate_reproduction_script(plan, history, harm, config)
         usage = "`reproduce.py` needs only Python and the server. Its first lines say how to run it."
+        usage += " It omits some steps, which its comments name." if OMITTED in script else ""
     except NotScriptableError as error:
         script, usage = "", f"There is no standalone script, because {error}."
     sections = [

@@ -24,6 +24,7 @@ from sim.world.setup import Setup
 
 REPRODUCED: Final = 3
 """The exit code of a script that has reproduced its failure."""
+OMITTED: Final = "# Omitted"
 _HEADER: Final = '''"""{sentence}
 
 Usage: python3 SCRIPT ['nats-server -c {{config}}'{upgrade}]
@@ -46,16 +47,9 @@ def generate_reproduction_script(plan: Plan, history: History, harm: Harm, confi
         raise NotScriptableError("scripts cannot check for this harm")
     if setup.servers == 1 or setup.tags or not streams:
         raise NotScriptableError("scripts need a cluster without tags, and a stream")
-    if any(getattr(each, "config", {}).keys() & {"deliver_subject", "priority_groups"} for each in actions):
-        raise NotScriptableError("scripts cannot use push consumers or priority groups")
-    steps = [(each.at_ms, _action_to_script_call(each)) for each in actions]
-    steps += [
-        step
-        for each in plan.faults
-        if each.at_ms < plan.heal_ms
-        for step in _fault_to_script_calls(each, plan, history)
-    ]
-    calls = [f"    at({at_ms / 1000}, {call})" for at_ms, call in sorted(steps, key=lambda step: step[0])]
+    planned = [*actions, *(each for each in plan.faults if each.at_ms < plan.heal_ms)]
+    steps = [step for each in planned for step in _step_to_script_lines(each, plan, history)]
+    calls = [f"    {line}" for _, line in sorted(steps, key=lambda step: step[0])]
     evidence = collect(history)
     values = {
         "SERVERS": list(setup.server_names),
@@ -72,6 +66,16 @@ def generate_reproduction_script(plan: Plan, history: History, harm: Harm, confi
     header = _HEADER.format(sentence=harm.sentence, upgrade=upgrade, seconds=plan.end_ms / 1000)
     parts = [f"{header}\n\n" + "\n".join(imports), schedule, "\n".join(variables), *functions, last_line]
     return "\n\n\n".join(parts) + "\n"
+
+
+def _step_to_script_lines(step: a.Action | f.Fault, plan: Plan, history: History) -> list[tuple[int, str]]:
+    """Return the time and the text of each line. A step that scripts lack becomes a comment, without users' text."""
+    try:
+        if not isinstance(step, f.Fault):
+            return [(step.at_ms, f"at({step.at_ms / 1000}, {_action_to_script_call(step)})")]
+        return [(at_ms, f"at({at_ms / 1000}, {call})") for at_ms, call in _fault_to_script_calls(step, plan, history)]
+    except NotScriptableError as error:
+        return [(step.at_ms, f"{OMITTED} at {step.at_ms / 1000} s: {error}.")]
 
 
 def _collect_definitions_used_by_main(
@@ -124,6 +128,8 @@ def _action_to_script_call(action: a.Action) -> str:
         case a.AddStream():
             return _format_call("create", action.stream, stream_config_of(action))
         case a.AddConsumer():
+            if action.config.keys() & {"deliver_subject", "priority_groups", "filter_subject", "deliver_policy"}:
+                raise NotScriptableError("scripts can use only plain pull consumers that deliver every message")
             config = {"durable_name": action.consumer, "ack_policy": "explicit"} | action.config
             return _format_call("create", f"{action.stream}.{action.consumer}", config)
         case a.Publish() | a.Burst() | a.Contend() | a.KeyValue():

@@ -87,6 +87,7 @@ def test_restart_excuses_a_difference_only_if_it_postpones_an_idle_consumers_del
         ("STREAM.INFO.%C", "[0].json.state.messages", True),
         ("STREAM.INFO.%C", "[0].json.config.max_msgs", False),
         ("STREAM.INFO.%S", "[0].json.state.messages", False),
+        ("STREAM.INFO.%S", "[0].json.state.consumer_count", True),
         ("DIRECT.GET.%S", "[0].text", True),
         ("DIRECT.GET.%T", "[0].text", False),
     ],
@@ -94,7 +95,7 @@ def test_restart_excuses_a_difference_only_if_it_postpones_an_idle_consumers_del
 def test_mirror_of_a_recreated_stream_explains_only_the_replies_that_it_affects(
     endpoint: str, place: str, *, expected: bool
 ) -> None:
-    """The origin's own info, and a direct get for a stream without a mirror, must match."""
+    """The origin's own messages, and a direct get for a stream without a mirror, must match."""
     builder = TraceBuilder()
     builder.create()
     builder.create("%C", subjects=[], mirror={"name": "%S"})

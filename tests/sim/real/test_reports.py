@@ -6,7 +6,6 @@ import ast
 import builtins
 import symtable
 import sys
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -43,15 +42,11 @@ from sim.real.harms import HARM_TYPES, Harm, find_harms
 from sim.real.report import Report, build_reports
 from sim.real.runner import RealRun, parse_server_launch_options
 from sim.real.script import (
-    NotScriptableError,
-    _action_to_script_call,
-    _fault_to_script_calls,
     generate_reproduction_script,
 )
 from sim.real.search.trials import find_harms_unless_stalled, run_reproduction_script
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run
-from sim.world.setup import Setup
 from tests.sim.real.test_search import generate_plans
 
 ROOT = Path(__file__).parents[3]
@@ -250,24 +245,10 @@ def list_globals(table: symtable.SymbolTable) -> set[str]:
     return own.union(*map(list_globals, table.get_children()))
 
 
-def keep_scriptable_steps(plan: Plan) -> Plan:
-    actions, faults = [], []
-    for action in plan.clients or ():
-        with suppress(NotScriptableError):
-            _action_to_script_call(action)
-            if not getattr(action, "config", {}).keys() & {"deliver_subject", "priority_groups"}:
-                actions.append(action)
-    for fault in plan.faults:
-        with suppress(NotScriptableError):
-            list(_fault_to_script_calls(fault, plan, History()))
-            faults.append(fault)
-    return Plan(plan.heal_ms, plan.end_ms, tuple(faults), tuple(actions), Setup((plan.setup or Setup()).servers))
-
-
 def test_script_of_a_generated_plan_defines_every_name_and_imports_only_the_standard_library() -> None:
     """Every kind of step and every check can be part of a script."""
     for plan, harm in zip(generate_plans(2 * len(CHECKED)), CHECKED * 2, strict=True):
-        script = generate_reproduction_script(keep_scriptable_steps(plan), History(), harm, {})
+        script = generate_reproduction_script(plan, History(), harm, {})
         table, body = symtable.symtable(script, "reproduce.py", "exec"), ast.parse(script).body
         defined = {each.get_name() for each in table.get_symbols() if each.is_assigned() or each.is_imported()}
         assert {name for name in list_globals(table) - defined if name[0] != "_"} <= vars(builtins).keys()
@@ -275,10 +256,13 @@ def test_script_of_a_generated_plan_defines_every_name_and_imports_only_the_stan
         assert {name.partition(".")[0] for name in modules} <= sys.stdlib_module_names
 
 
-def test_plan_with_an_unsupported_step_gets_no_script() -> None:
+def test_unsupported_step_is_named_in_the_script_and_the_report(lossy_run: RealRun) -> None:
     """A script never omits a step silently."""
-    with pytest.raises(NotScriptableError, match="`ring`"):
-        generate_reproduction_script(Plan(5, 9, (f.Ring(1, 1),), a.default_workload()), History(), LOST, {})
+    plan = Plan(5, 9, (f.Ring(1, 1),), a.default_workload())
+    report = build_reports(replace(lossy_run, run=replace(lossy_run.run, plan=plan)))[0]
+    assert "    # Omitted at 0.001 s: scripts cannot play this `ring` fault.\n" in report.script
+    assert "It omits some steps" in report.body
+    assert "It omits some steps" not in build_reports(lossy_run)[0].body
 
 
 @pytest.mark.slow
