@@ -19,6 +19,7 @@ from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.core.types.profile import DEFAULT
+from tests.support.restart_masks import mask_restart_bugs
 
 SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
 """One case in this many is played on nats-server."""
@@ -61,6 +62,9 @@ def test_nats_server_agrees_with_refjs_on_hunt_cases(need: Need, nats_server_bin
         case.name: case.trace
         for case in [each for each in hunted.cases() if restart_or_timing_requirement(each.trace) is need][::SAMPLE]
     }
-    with OwnedServer(f"{nats_server_binary} -c {{config}} {{earlier:{nats_server_binary}}}") as server:
+    with (
+        OwnedServer(f"{nats_server_binary} -c {{config}} {{earlier:{nats_server_binary}}}") as server,
+        mask_restart_bugs(),
+    ):
         differences = check(Target(server.url).with_owned_server(server), traces)
     assert not differences, "\n".join(f"{name}\n{describe_finding(finding)}" for name, finding in differences.items())

@@ -1,4 +1,4 @@
-"""Known inaccuracies of a restarted nats-server are ignored, and the rest of its responses is still compared."""
+"""The differential tests ignore known bugs of a restarted nats-server, and compare the rest of its responses."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import pytest
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations, compare_observations
-from refjs.conform.traces.recovery import corrected
+from refjs.conform.traces.replay import _accept_unconnected_sources
+from tests.support.restart_masks import corrected
 
 NEVER = "0001-01-01T00:00:00Z"
 STORED = "@700"
@@ -61,7 +62,7 @@ def test_mirror_status_is_ignored_after_a_restart() -> None:
     """The mirror's status is accepted after a restart, but its messages are still compared."""
     ours: Observations = {"a": [{"json": {"state": {"messages": 2}, "mirror": {"active": 0, "filter_subject": "x"}}}]}
     theirs: Observations = {"a": [{"json": {"state": {"messages": 1}, "mirror": {"active": -1}}}]}
-    assert corrected(ours, theirs, 0, killed=False) == {
+    assert _accept_unconnected_sources(ours, theirs) == {
         "a": [{"json": {"state": {"messages": 1}, "mirror": {"active": 0, "filter_subject": "x"}}}]
     }
 

@@ -1,7 +1,7 @@
 """Measures how many of the bugs that ``releases.json`` lists for a release are found by random traces alone.
 
 ``python -m tests.search.bug_yield 2.12.0`` hunts on that release, and then plays each difference on the later releases.
-A bug counts as found if a difference matches its entry in ``fixed_bugs.toml``, and ends with the same release as the
+A bug counts as found if a difference matches its entry in ``bug_yield.toml``, and ends with the same release as the
 bug's vectors. A crash only has to match.
 """
 
@@ -20,10 +20,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from refjs.conform import releases
-from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.comparisons import RESTARTING, Target
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.known_bugs import KnownBug, step_text_for_matching
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import difference_signature, has_symptom
@@ -33,6 +31,7 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import RELEASES, profile
 from tests.released_server import build_nats_server
+from tests.search.bug_patterns import BugPattern, format_step, load_patterns
 from tests.tools.released_binaries import fetch
 
 FOLDER: Final = Path("build", "yield")
@@ -100,7 +99,13 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
     return found
 
 
-def is_evidence(difference: Difference, bug: KnownBug, release: str) -> bool:
+def list_bugs_fixed_after(release: str) -> list[BugPattern]:
+    """Return the bugs that ``release`` has and that a later release has fixed."""
+    bugs = load_patterns("bug_yield.toml")
+    return [bug for bug in bugs if any(releases.last_failing_releases(each, release) for each in bug.vectors)]
+
+
+def is_evidence(difference: Difference, bug: BugPattern, release: str) -> bool:
     """Return whether a difference on ``release`` shows ``bug``."""
     lasts = {last for vector in bug.vectors for last in releases.last_failing_releases(vector, release)}
     return bug.explains_symptom(difference.trace, difference.symptom) and difference.last in {"", *lasts}
@@ -120,18 +125,18 @@ def main() -> int:
             parser.error(obstacle)
         binaries = fetch(FOLDER, RELEASES[RELEASES.index(args.release) :])
         saved.write_bytes(pickle.dumps(hunt_release(args.release, binaries, args.seed, 60 * args.minutes)))
-    differences, bugs = pickle.loads(saved.read_bytes()), known_bugs.bugs_fixed_after(args.release)
+    differences, bugs = pickle.loads(saved.read_bytes()), list_bugs_fixed_after(args.release)
     missed = [bug for bug in bugs if not any(is_evidence(each, bug, args.release) for each in differences)]
     with saved.with_suffix(".txt").open("w", encoding="utf-8") as out:
         for each in sorted(differences, key=lambda each: (each.last, each.symptom)):
             names = [bug.id for bug in bugs if is_evidence(each, bug, args.release)]
             print(
                 f"{each.last}: {each.symptom}: {names}",
-                *map(step_text_for_matching, each.trace.steps),
+                *map(format_step, each.trace.steps),
                 sep="\n  ",
                 file=out,
             )
-    print(*(f"missed: {bug.describe()}" for bug in missed), sep="\n")
+    print(*(f"missed: {bug.title} ({bug.id})" for bug in missed), sep="\n")
     print(f"Found {len(bugs) - len(missed)} of {len(bugs)} bugs. {out.name} lists {len(differences)} differences.")
     return 0
 

@@ -32,6 +32,7 @@ from sim.plans.plan import load_plan
 from tests.search import in_process
 from tests.search.bug_yield import start_command
 from tests.search.reference_on_server import ServerComparison, ServerPlayback
+from tests.support.restart_masks import mask_restart_bugs
 
 Symptoms: TypeAlias = Generator[str, None, None]
 
@@ -89,7 +90,7 @@ def _play_copies(target: Target, saved: trace.Trace) -> list[Finding]:
     def play_round() -> Task[None]:
         findings.extend((yield Batch([saved] * _ORACLE_COPIES, FAST)))
 
-    with closing(Scheduler(target.comparison(restart_or_timing_requirement(saved)))) as scheduler:
+    with closing(Scheduler(target.comparison(restart_or_timing_requirement(saved)))) as scheduler, mask_restart_bugs():
         scheduler.run(iter([play_round()]))
     return [each for each in findings if each is not None and not each.inconclusive]
 

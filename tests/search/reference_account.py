@@ -95,7 +95,7 @@ class Account:
         """Apply ``message``. Raise ``UnmodelledError`` if the reference has no rule for it."""
         subject = message.subject
         if not subject.startswith(("$", "_")):
-            # The core differs from nats-server here on purpose (``counter-sources-empty`` in known_bugs.toml).
+            # The core differs from nats-server here on purpose (``counter-sources-empty`` in known_differences.jsonl).
             require(bool(message.headers.get("Nats-Counter-Sources", "{}").strip()), "empty counter sources")
             return self._publish(message)
         if subject.startswith("$JS.FC."):

@@ -1,8 +1,8 @@
 """The judge that plays a trace on nats-server in real time, and compares the server directly with ``refjs.reference``.
 
 A real server works in the background and fires its timers late. The judge therefore keeps each step away from the
-reference's timers, and gives the server time to reach the expected state. A difference counts if it recurs and is not a
-known bug of nats-server.
+reference's timers, and gives the server time to reach the expected state. A difference counts if it recurs and is not
+listed in ``reference_excuses.toml``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.conform.generator.draft import Option
-from refjs.conform.hunting import known_bugs
 from refjs.conform.link import SocketLink
 from refjs.conform.traces.builder import FULL_INFO
 from refjs.conform.traces.play import await_pongs, play, send_step
@@ -30,6 +29,7 @@ from refjs.reference import MILLISECOND, SECOND, Server
 from refjs.reference.inactivity import find_deadline
 from refjs.reference.push import PushQueue
 from tests.search import reference
+from tests.search.bug_patterns import find_excuse
 from tests.search.judge import Judge, Verdict
 from tests.search.reference import Comparison, DifferenceError
 from tests.search.reference_account import Publish
@@ -270,7 +270,7 @@ class ServerJudge:
         return verdict, Trace(steps=steps, end=following[0].at if following else trace.end), delayed
 
     def _find_known_bug(self, trace: Trace, *, is_wording: bool) -> str:
-        """Return the ID of the known bug that the conformance suite finds at the end of ``trace``, or "".
+        """Return the ID of the known bug that a comparison with the core shows at the end of ``trace``, or "".
 
         The suite ignores the descriptions of errors unless it is strict, so ``is_wording`` makes it strict.
         """
@@ -292,7 +292,7 @@ class ServerJudge:
         if finding is None:
             return ""
         bugs = (
-            known_bugs.find_matching_bug(finding._replace(mismatch=each), is_shrunk=True)
+            find_excuse(finding._replace(mismatch=each))
             for each in (finding.mismatch, *finding.later)
             if not is_wording or each.place.endswith(_DESCRIPTION)
         )

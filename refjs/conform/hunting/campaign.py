@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import signal
-import sys
 import time
-from collections.abc import Callable, Sequence
-from functools import partial
-from multiprocessing import get_context
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Final, TypeAlias, final
 
@@ -23,8 +19,6 @@ Source: TypeAlias = Callable[[int], Trace]
 """A function that returns the trace with a given number."""
 
 _BATCH: Final = 2000
-_BATCH_OF_A_JOB: Final = 200
-"""Worker processes use smaller batches, because they report their verdicts only at the end of a batch."""
 _SAVE_SECONDS: Final = 2.0
 
 
@@ -41,13 +35,13 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     untold: int = 0
     """The number of traces for which the comparison with refjs was inconclusive."""
     known: int = 0
-    """The number of traces that showed a known bug of nats-server."""
+    """The number of traces that release 0.4 has excused. Only a resumed run has any."""
     different: list[int] = []
     doubtful: list[int] = []
     """The numbers of the traces that have no verdict yet. A resumed run plays the traces without a verdict first."""
 
     def __str__(self) -> str:
-        known = f", {self.known:,} with a known bug of nats-server" if self.known else ""
+        known = f", {self.known:,} excused by an earlier run" if self.known else ""
         return f"{self.same:,} same, {len(self.different):,} different, {self.untold:,} inconclusive{known}"
 
     def record_trace_result(self, number: int, finding: Finding | None) -> None:
@@ -59,8 +53,6 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
             self.same += 1
         elif finding.inconclusive:
             self.untold += 1
-        elif finding.known:
-            self.known += 1
         else:
             self.different.append(number)
 
@@ -95,12 +87,10 @@ def save_state(path: Path, state: CampaignState) -> None:
 class Campaign:
     """Compares a server with refjs on the traces that ``source`` generates.
 
-    If ``path`` is given, the progress of the run is saved in that file. With ``recognises``, the known bugs of
-    nats-server are counted separately from other differences.
+    If ``path`` is given, the progress of the run is saved in that file.
     """
 
-    def __init__(self, source: Source, seed: int, path: Path | None = None, *, recognises: bool = True) -> None:
-        self._recognises = recognises
+    def __init__(self, source: Source, seed: int, path: Path | None = None) -> None:
         self.state = state = CampaignState(seed=seed) if path is None else load_state(path, seed)
         # The state file does not hold the details of differences, so the traces that differed earlier are played again.
         state.doubtful, state.different = sorted({*state.different, *state.doubtful}), []
@@ -109,34 +99,22 @@ class Campaign:
         self._path = path
         self._save_progress()
 
-    def run(self, target: Target, count: int, progress: Progress, *, jobs: int = 1) -> None:
-        """Check the first ``count`` traces in ``jobs`` processes, and skip traces that already have a verdict."""
+    def run(self, target: Target, count: int, progress: Progress) -> None:
+        """Check the first ``count`` traces, and skip traces that already have a verdict."""
         state = self.state
 
         def report(number: int, finding: Finding | None) -> None:
             state.record_trace_result(number, finding)
-            if finding is not None and not finding.inconclusive and not finding.known:
+            if finding is not None and not finding.inconclusive:
                 self.findings.append(finding)
             progress.update(description=f"Playing traces ({state})", completed=state.played - len(state.doubtful))
             if time.monotonic() > self._saved + _SAVE_SECONDS:
                 self._save_progress()
 
-        numbers, size = [*state.doubtful, *range(state.played, count)], _BATCH if jobs == 1 else _BATCH_OF_A_JOB
-        batches = [numbers[start : start + size] for start in range(0, len(numbers), size)]
+        numbers = [*state.doubtful, *range(state.played, count)]
         try:
-            if jobs == 1:
-                for batch in batches:
-                    check(
-                        target, {number: self._source(number) for number in batch}, report, recognises=self._recognises
-                    )
-                return
-            with get_context("spawn").Pool(jobs, _install_worker_signal_handlers) as pool:
-                results = pool.imap(
-                    partial(_check_traces_in_worker, target, self._source, recognises=self._recognises), batches
-                )
-                for batch, findings in zip(batches, results, strict=True):
-                    for number in batch:
-                        report(number, findings.get(number))
+            for start in range(0, len(numbers), _BATCH):
+                check(target, {number: self._source(number) for number in numbers[start : start + _BATCH]}, report)
         finally:
             self._save_progress()
 
@@ -144,17 +122,3 @@ class Campaign:
         self._saved = time.monotonic()
         if self._path is not None:
             save_state(self._path, self.state)
-
-
-def _install_worker_signal_handlers() -> None:
-    """Ignore Ctrl-C in this worker, and exit cleanly on SIGTERM so that the worker deletes its streams."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-
-
-def _check_traces_in_worker(
-    target: Target, source: Source, numbers: Sequence[int], *, recognises: bool
-) -> dict[int, Finding | None]:
-    findings: dict[int, Finding | None] = {}
-    check(target, {number: source(number) for number in numbers}, findings.__setitem__, recognises=recognises)
-    return findings

@@ -6,12 +6,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Final, TypeVar
 
-from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Scheduler, Task, confirm_difference
+from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Task, confirm_difference
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.shrink import shrink_finding_trace
-from refjs.conform.hunting.symptoms import truncate_after_difference
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
@@ -28,27 +26,17 @@ def check(
     target: Target,
     traces: Mapping[_Key, Trace],
     report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
-    *,
-    recognises: bool = False,
 ) -> dict[_Key, Finding]:
     """Play each trace up to four times, and return a finding for each trace that differs from refjs every time.
 
     A returned finding is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
     trace's result as soon as the result is known. Raises ``TargetError`` if the server is unreachable.
-
-    With ``recognises``, a trace that may show a known bug of nats-server is shrunk. If the shrunk trace still matches
-    that bug, the finding is reported with ``known`` set, and is not returned.
     """
     findings: dict[_Key, Finding] = {}
 
     def task(key: _Key) -> Task[None]:
         finding = yield from confirm_difference(traces[key], _SPEEDS)
-        if recognises and finding is not None and not finding.inconclusive and known_bugs.find_matching_bug(finding):
-            small = yield from shrink_finding_trace(truncate_after_difference(finding))
-            finding = finding._replace(inconclusive=True) if small is None else small
-            bug = None if small is None else known_bugs.find_matching_bug(small, is_shrunk=True)
-            finding = finding if bug is None else finding._replace(known=bug.id)
-        if finding is not None and not finding.known:
+        if finding is not None:
             findings[key] = finding
         report(key, finding)
 
@@ -74,5 +62,5 @@ def _run_tasks_by_restart_or_timing_need(target: Target, tasks: Iterable[tuple[T
     for trace, task in tasks:
         groups.setdefault(restart_or_timing_requirement(trace), []).append(task)
     for need, group in groups.items():
-        with closing(Scheduler(target.comparison(need))) as scheduler:
+        with closing(target.make_scheduler(need)) as scheduler:
             scheduler.run(iter(group))

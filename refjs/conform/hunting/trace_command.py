@@ -17,17 +17,17 @@ from rich.console import Console
 
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
-from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.campaign import Campaign, Source
 from refjs.conform.hunting.check import shrink_findings
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
+from refjs.conform.hunting.known_differences import find_known_difference
 from refjs.conform.limits import MAX_SEED, bounded_int_parser
 from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts
-from refjs.support.terminal import Progress
+from refjs.support.terminal import Progress, escape_control_chars
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
@@ -55,7 +55,7 @@ limits:
   at most {_MAX_TRACES:,} traces and {_MAX_JOBS} jobs; a seed has at most 64 bits
 
 exit codes:
-  0  no difference was confirmed, or random traces showed only known bugs of nats-server
+  0  no difference was confirmed
   1  the server differs from refjs; each difference is printed as a trace that you can save and replay
   2  usage error, or an invalid trace or state file
   3  the server is unreachable or is not a NATS server
@@ -89,7 +89,7 @@ def add_parser(subparsers: SubParsers) -> None:
     what.add_argument("--consumers", type=count, metavar="N", help="play N random traces of consumers")
     parser.add_argument("--against", required=True, metavar="URL", help="the server: nats://[user:password@]host:port")
     parser.add_argument("--state", type=Path, metavar="FILE", help="save progress in FILE, and resume from it")
-    parser.add_argument("--jobs", type=jobs, default=1, metavar="N", help="use N processes (ignored with --restarts)")
+    parser.add_argument("--jobs", type=jobs, default=1, metavar="N", help="has no effect: the traces run concurrently")
     parser.add_argument("--restarts", metavar="COMMAND", help=_RESTARTS_HELP)
     parser.add_argument("--seed", type=seed, default=1, metavar="S", help="the random seed (default: %(default)s)")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write a summary as JSON")
@@ -103,7 +103,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     """
     source, count = _build_trace_source_from_args(args)
     began, target = time.monotonic(), Target(args.against, at_first=100)
-    campaign = Campaign(source, args.seed, None if args.file else args.state, recognises=args.file is None)
+    campaign = Campaign(source, args.seed, None if args.file else args.state)
     if args.file is not None:
         target = target._replace(factors=UNSTRETCHED)
     found, interrupted = None, False
@@ -112,7 +112,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
             if args.restarts is not None:
                 server = stack.enter_context(OwnedServer(args.restarts, args.against))
                 target = target.with_owned_server(server)
-            campaign.run(target, count, progress, jobs=1 if args.restarts or args.file else args.jobs)
+            campaign.run(target, count, progress)
             found = _shortest_finding_per_symptom(campaign.findings)
             if found and not args.no_shrink and args.file is None:
                 progress.update(description="Shrinking the differences")
@@ -161,7 +161,8 @@ def _report_findings(
 ) -> None:
     state, secrets = campaign.state, Secrets.from_target(args.against, args.restarts)
     for finding in found:
-        console.print(secrets.redact(describe_finding(finding)), soft_wrap=True)
+        lines = secrets.redact(describe_finding(finding)).split("\n")
+        console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
     console.print(f"Traces: {state}.", soft_wrap=True)
     if args.json is not None:
         summary = msgspec.structs.asdict(state)
@@ -179,7 +180,7 @@ def _report_findings(
 def describe_finding(finding: Finding) -> str:
     """Describe the first difference in a finding, and include the trace as JSON that can be saved and replayed."""
     lane, location, ours, theirs = finding.mismatch
-    bug = known_bugs.find_matching_bug(finding)
+    known = find_known_difference(finding)
     return "\n".join(
         [
             "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --against URL):",
@@ -190,6 +191,6 @@ def describe_finding(finding: Finding) -> str:
             "All messages on that lane:",
             f"  refjs:  {json.dumps(finding.ours.get(lane, []))}",
             f"  server: {json.dumps(finding.theirs.get(lane, []))}",
-            *([] if bug is None else [f"This resembles a known bug of nats-server: {bug.describe()}"]),
+            *([] if known is None else [f"This is a known difference: {known.describe()}"]),
         ]
     )

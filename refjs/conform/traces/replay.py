@@ -13,12 +13,18 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.traces.compare import Mismatch, Observations, normalize_recording
+from refjs.conform.matching import Json
+from refjs.conform.traces.compare import (
+    Mismatch,
+    Observations,
+    json_body_of,
+    normalize_recording,
+    without_prefixed_fields,
+)
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.moments import add_restart_delays, map_timestamps
 from refjs.conform.traces.normalize import drop_heartbeats_before_messages, said
 from refjs.conform.traces.player import Recording
-from refjs.conform.traces.recovery import after_conversion, corrected, has_encryption_change
 from refjs.conform.traces.run import TOLERANCE, Finding, refjs_replies_or_error, with_jitter
 from refjs.conform.traces.trace import Restart, Step, Trace
 from refjs.core.types.profile import DEFAULT, Profile
@@ -47,7 +53,7 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
 
     ``factor`` is the factor by which the trace was slowed down. With ``jitter``, a difference is ignored if refjs
     matches the server after the steps are shifted by a few milliseconds. ``strict`` and ``passed`` are passed on
-    to ``first_mismatch_per_lane``.
+    to ``first_mismatch_per_lane``. With ``masks``, a mirror or source may be slow to connect after a restart.
     """
     played = with_recorded_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
@@ -57,12 +63,8 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
 
     def differs(played: Trace) -> tuple[Observations, list[Mismatch]]:
         ours = said(drop_heartbeats_before_messages(refjs_replies_or_error(played, profile)), restarts=restarts)
-        known = (
-            corrected(ours, theirs, tolerance, killed=recording.killed or has_encryption_change(trace))
-            if restarts and masks
-            else theirs
-        )
-        expected, actual = after_conversion(trace, ours), after_conversion(trace, known)
+        settled = _accept_unconnected_sources(ours, theirs) if restarts and masks else theirs
+        expected, actual = _omit_earlier_program(trace, ours), _omit_earlier_program(trace, settled)
         return ours, first_mismatch_per_lane(played, profile, expected, actual, leeway, strict=strict, passed=passed)
 
     ours, mismatches = differs(played)
@@ -76,8 +78,39 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
     if jitter and any(not differs(each)[1] for each in others):
         return None
     first, *later = mismatches
-    expected, actual = after_conversion(trace, ours), after_conversion(trace, theirs)
-    return Finding(trace, first, expected, actual, later=later, nats_release=recording.nats_release)
+    expected, actual = _omit_earlier_program(trace, ours), _omit_earlier_program(trace, theirs)
+    return Finding(trace, first, expected, actual, later=later)
+
+
+def _accept_unconnected_sources(ours: Observations, theirs: Observations) -> Observations:
+    """Accept a mirror or source that has not contacted its origin yet. The stream's state shows if it never does."""
+
+    def accept(mine: Json, described: Json) -> Json:
+        known, value = json_body_of(mine), json_body_of(described)
+        for name in ("mirror", "sources"):
+            status = value.get(name)
+            origins = status if isinstance(status, list) else [status]
+            is_idle = any(isinstance(each, dict) and each.get("active") == -1 for each in origins)
+            if is_idle and name in known and isinstance(described, dict):
+                described = {**described, "json": {**value, name: known[name]}}
+        return described
+
+    paired = [lane for lane, heard in theirs.items() if len(ours.get(lane, ())) == len(heard) > 0]
+    return {**theirs, **{lane: list(map(accept, ours[lane], theirs[lane])) for lane in paired}}
+
+
+def _omit_earlier_program(trace: Trace, lanes: Observations) -> Observations:
+    """Remove the responses of an earlier program, and the metadata in which that program recorded its release."""
+    is_earlier = False
+    earlier: set[str] = set()
+    for step in trace.steps:
+        if isinstance(step, Restart):
+            is_earlier = is_earlier if step.setup is None else step.setup.earlier
+        elif is_earlier:
+            earlier.add(step.lane)
+    if not earlier:
+        return lanes
+    return without_prefixed_fields({lane: heard for lane, heard in lanes.items() if lane not in earlier}, "_nats.")
 
 
 def _shift_steps_from(trace: Trace, lane: str, ms: int) -> Trace:

@@ -31,9 +31,7 @@ COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -> None:
     """For any stream requests and any publish headers, both servers give the same responses and store the same."""
     with RealServer(binary=nats_server_binary) as server:
-        campaign = Campaign(
-            lambda number: scripts_matching(f"recorded/streams/{number}")[0].trace, seed=1, recognises=False
-        )
+        campaign = Campaign(lambda number: scripts_matching(f"recorded/streams/{number}")[0].trace, seed=1)
         campaign.run(Target(server.url), COUNT, Progress("unused"))
     assert not campaign.findings, describe_finding(campaign.findings[0])
     assert campaign.state.same > COUNT // 2

@@ -1,16 +1,22 @@
-"""Masks the responses that nats-server 2.15.1 gets wrong after a restart, by substituting the values of refjs.
+"""Masks the responses that nats-server gets wrong after a restart, for the tests that compare it with refjs.
 
-docs/reference/divergences.md lists each nats-server restart bug that this module masks. Responses and fields that no
-known bug affects are still compared with refjs.
+docs/reference/divergences.md lists each of these bugs. The conformance suite itself reports them.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+from unittest.mock import patch
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, json_body_of, without_prefixed_fields
-from refjs.conform.traces.trace import Restart, Trace, setups_of
+from refjs.conform.traces import replay
+from refjs.conform.traces.compare import Mismatch, Observations, json_body_of, without_prefixed_fields
+from refjs.conform.traces.differences import first_mismatch_per_lane
+from refjs.conform.traces.run import TOLERANCE
+from refjs.conform.traces.trace import Restart, Trace, has_restarts, setups_of
+from refjs.core.types.profile import Profile
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -34,49 +40,36 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     }
 
 
-def has_encryption_change(trace: Trace) -> bool:
-    """Return whether a trace changes the key or the cipher. nats-server then rebuilds its state, as after a kill."""
-    return len({(setup.key, setup.cipher) for setup in setups_of(trace)}) > 1
+@contextmanager
+def mask_restart_bugs() -> Iterator[None]:
+    """Apply the masks to every timed trace that this process compares meanwhile."""
+    with patch.object(replay, "first_mismatch_per_lane", _compare_masked):
+        yield
 
 
-def after_conversion(trace: Trace, lanes: Observations) -> Observations:
-    """Remove the values that cannot be compared if a server opens a store of other settings or another program.
-
-    These values are the responses of the earlier program, the metadata in which a server records its release, and the
-    creation times, which nats-server loses when it re-encrypts a store.
-    """
-    if has_encryption_change(trace):
-        lanes = without_prefixed_fields(lanes, "created")
-    is_earlier = False
-    earlier: set[str] = set()
-    for step in trace.steps:
-        if isinstance(step, Restart):
-            is_earlier = is_earlier if step.setup is None else step.setup.earlier
-        elif is_earlier:
-            earlier.add(step.lane)
-    if not earlier:
-        return lanes
-    return without_prefixed_fields({lane: heard for lane, heard in lanes.items() if lane not in earlier}, "_nats.")
+def _compare_masked(
+    trace: Trace,
+    profile: Profile,
+    ours: Observations,
+    theirs: Observations,
+    leeway: int,
+    **options: Any,  # noqa: ANN401
+) -> list[Mismatch]:
+    if has_restarts(trace):
+        # If the key or the cipher changes, nats-server rebuilds its state as after a kill, and loses creation times.
+        is_converted = len({(setup.key, setup.cipher) for setup in setups_of(trace)}) > 1
+        is_killed = is_converted or any(step.kill for step in trace.steps if isinstance(step, Restart))
+        theirs = corrected(ours, theirs, leeway - 2 * TOLERANCE, killed=is_killed)
+        if is_converted:
+            ours, theirs = without_prefixed_fields(ours, "created"), without_prefixed_fields(theirs, "created")
+    return first_mismatch_per_lane(trace, profile, ours, theirs, leeway, **options)
 
 
 def _mask_restart_differences(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:
     created, said = _creation_time(mine), _creation_time(described)
     if created is not None and said is not None and said > created + tolerance:
         return mine
-    described = _mask_unconnected_sources(mine, described)
     return _mask_state_after_kill(mine, described) if killed else described
-
-
-def _mask_unconnected_sources(mine: Json, described: Json) -> Json:
-    """Accept a mirror or source that has not contacted its origin yet. The stream's state shows if it never does."""
-    known, value = json_body_of(mine), json_body_of(described)
-    for name in ("mirror", "sources"):
-        status = value.get(name)
-        origins = status if isinstance(status, list) else [status]
-        is_idle = any(isinstance(each, dict) and each.get("active") == -1 for each in origins)
-        if is_idle and name in known and isinstance(described, dict):
-            described = {**described, "json": {**value, name: known[name]}}
-    return described
 
 
 def _creation_time(described: Json) -> int | None:
