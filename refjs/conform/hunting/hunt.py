@@ -27,7 +27,6 @@ from refjs.conform.access import url_with_port_placeholder
 from refjs.conform.check_server import IN_PROCESS, detect_server_levels
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.cluster_search import (
     ClusterCaught,
     ClusterMessage,
@@ -35,6 +34,7 @@ from refjs.conform.hunting.cluster_search import (
     ClusterSearch,
     run_cluster_search_process,
 )
+from refjs.conform.hunting.known_differences import find_known_difference
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
@@ -430,7 +430,7 @@ class Hunt:
             self._regroup_and_report_findings()
 
     def _record_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
-        bug = known_bugs.find_matching_bug(finding, is_shrunk=True) if found[0].minimal and not self.control else None
+        bug = find_known_difference(finding) if found[0].minimal and not self.control else None
         if bug is None:
             self._record_failures(found)
             return
