@@ -336,7 +336,7 @@ class InSteps(_Concurrent):
             if not found:
                 return None
             is_late = is_reply_too_late(trace, recording, found[0].lane)
-            return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
+            return Finding(trace, found[0], expected, actual, is_late, found[1:])
 
         return Pace(trace, prefix, ours, _PATIENCE[speed]), evaluate
 

@@ -1,7 +1,7 @@
 """Classifies a trace's difference and lists its features, so that shrinking can tell if the difference is the same.
 
-A signature is finer than the symptom in ``reports.identity``, and the lists of known bugs match its text. That symptom
-cannot be refined, because the IDs in users' baselines depend on it.
+A signature is finer than the symptom in ``reports.identity``. That symptom cannot be refined, because the IDs in
+users' baselines depend on it.
 """
 
 from __future__ import annotations

@@ -109,8 +109,6 @@ class Recording:
     """
     release: str = ""
     """The version that the server reported in INFO. The same version string also appears in stream metadata."""
-    nats_release: str = ""
-    """The same version if INFO also named a Go version, as that of nats-server does."""
     names: dict[str, str] = field(default_factory=dict)
     lanes: dict[str, list[Heard]] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
@@ -516,8 +514,6 @@ class Player:
                     info = json.loads(event.json)
                     self.recording.server_names[str(info.get("server_name"))] = None
                     self.recording.release = str(info.get("version", ""))
-                    is_written_in_go = str(info.get("go")).startswith("go1.")
-                    self.recording.nats_release = self.recording.release if is_written_in_go else ""
                     self.recording.needs_login = bool(info.get("auth_required"))
                 case _:
                     self._record_connection_event(connection, "+OK", now)

@@ -57,10 +57,6 @@ class Finding(NamedTuple):
     """
     later: Sequence[Mismatch] = ()
     """The first difference in each other lane, in the order of the trace."""
-    nats_release: str = ""
-    """The server's version if the server is nats-server."""
-    known: str = ""
-    """The ID of the known bug of nats-server that the shrunk trace shows."""
     counts: Counts | None = None
     """If it is set, the server differs from a control, whose replies ``ours`` holds."""
 
