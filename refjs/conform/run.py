@@ -29,6 +29,8 @@ from refjs.core.types.units import Nanos
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
+AS_CONTROL: Final = "the control fails in the same way"
+BY_CHANCE: Final = "the difference from the control did not repeat"
 NOT_ON_CONTROL: Final = "not compared: the vector failed, and the control could not run it"
 NO_LOGIN: Final = "not run: the vector sends no CONNECT or configures its own users, but the server requires a login"
 NEEDS_LOGIN: Final = "not run: the vector applies only to a server that requires a login"

@@ -111,7 +111,7 @@ class Moment:
         return now + self.value if self.is_relative else self.value
 
 
-def _parse_signed_duration(value: object) -> Nanos | None:
+def parse_signed_duration(value: object) -> Nanos | None:
     """Parse a duration in Go's format, extended by a leading number of days."""
     if not isinstance(value, str) or len(value) > _SHOWN_MAX:
         return None
@@ -123,14 +123,14 @@ def _parse_signed_duration(value: object) -> Nanos | None:
 
 
 def _parse_nonnegative_duration(value: object) -> Nanos | None:
-    parsed = _parse_signed_duration(value)
+    parsed = parse_signed_duration(value)
     return None if parsed is None or parsed < 0 else parsed
 
 
 def _parse_time_or_offset(value: object) -> Moment | None:
     if not isinstance(value, str) or len(value) > _SHOWN_MAX:
         return None
-    offset = _parse_signed_duration(value)
+    offset = parse_signed_duration(value)
     try:
         return Moment(parse_time(value), is_relative=False) if offset is None else Moment(offset, is_relative=True)
     except TimeTextError:

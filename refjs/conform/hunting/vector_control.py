@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, replace
-from typing import Final, TypeAlias, final
+from typing import TypeAlias, final
 
 from msgspec import structs
 
@@ -14,12 +14,9 @@ from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.interpreter import step_index_from_location
 from refjs.conform.reports import failures
-from refjs.conform.run import NOT_ON_CONTROL, Outcome, Report, Verdict
+from refjs.conform.run import AS_CONTROL, BY_CHANCE, NOT_ON_CONTROL, Outcome, Report, Verdict
 from refjs.conform.traces.builder import Case
 from refjs.core.lazy_dataclass import dataclass
-
-AS_CONTROL: Final = "the control fails in the same way"
-BY_CHANCE: Final = "the difference from the control did not repeat"
 
 RunVectors: TypeAlias = Callable[[Sequence[Entry]], Report]
 
