@@ -74,7 +74,7 @@ _CLIENT_SUITE: Final = ["conform", "client"]
 _UNIX_ONLY_SUBCOMMANDS: Final = (_CLIENT_SUITE, ["sim", "campaign"], ["sim", "explore"], ["sim", "whatif"])
 
 _SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
-_CONFORM: Final = ("jsonschema", "msgspec", "rich")
+_CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
 EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO}

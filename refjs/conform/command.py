@@ -36,7 +36,11 @@ from refjs.conform.report import format_count_with_noun
 from refjs.conform.reports import baseline, failures, generated
 from refjs.conform.reports.as_vector import stable_vector_id
 from refjs.conform.reports.baseline import BaselineError
-from refjs.conform.reports.output import add_report_flags, print_summary_and_write_files
+from refjs.conform.reports.output import (
+    add_report_flags,
+    print_summary_and_write_files,
+    write_junit_for_unreachable_server,
+)
 from refjs.conform.reports.results import Results
 from refjs.conform.run import LOST, Report, Verdict, probe_version_and_features
 from refjs.conform.selection import Selection
@@ -227,9 +231,8 @@ def run(
         )
     except Exception as error:  # noqa: BLE001 (exit code 1 would look like a failed vector)
         failed = InternalError.of(f"running {args.conform_command}", error)
-        secrets = Secrets.from_target(
-            getattr(args, "url", None) or getattr(args, "against", None), getattr(args, "start", None)
-        )
+        commands_given = " ".join(getattr(args, name, None) or "" for name in ("start", "control", "restarts"))
+        secrets = Secrets.from_target(getattr(args, "url", None) or getattr(args, "against", None), commands_given)
         return _print_error_and_return_exit_code(
             secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
         )
@@ -260,7 +263,21 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
     args.url = target_url_from_args(args)
     if args.url is None and args.start is None:
         raise UsageError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
-    excused = baseline.read(args.baseline)
+    try:
+        results = _collect_results(args, written, baseline.read(args.baseline))
+    except TargetError as error:
+        write_junit_for_unreachable_server(args, error)
+        raise
+    code, verdicts = print_summary_and_write_files(args, results, console, reproduce_findings), results.verdicts
+    if verdicts is not None and verdicts.lost:
+        missed = format_count_with_noun(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
+        return _print_error_and_return_exit_code(
+            f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE
+        )
+    return code
+
+
+def _collect_results(args: argparse.Namespace, written: list[corpus.Entry], excused: Mapping[str, str]) -> Results:
     with Progress("Examining the server") as progress:
         survey = _detect_release_and_levels(args, excused)
         profile = profile_of_release(survey.profile.checked_as)
@@ -289,13 +306,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
         else:
             with catch_and_record_errors(results.errors, "reading the failures"):
                 results.failures += failures.of_vectors(verdicts, by_id)
-    code = print_summary_and_write_files(args, results, console, reproduce_findings)
-    if verdicts.lost:
-        missed = format_count_with_noun(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
-        return _print_error_and_return_exit_code(
-            f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE
-        )
-    return code
+    return results
 
 
 def _compare_with_control(args: argparse.Namespace, results: Results, cases: Mapping[str, Case]) -> None:

@@ -94,11 +94,32 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
     excused: str | None = None
     """The reason that the baseline gives, or None if the baseline does not cover the failure or the whole finding."""
     known: str = ""
-    """The description of the known bug of nats-server that explains the difference."""
+    """The description of the known difference that has this trace and this symptom."""
     counts: Counts | None = None
-    """The plays on the candidate and on the control. For a trace, ``expected`` is then the control's value."""
+    """The plays on the candidate and on the control. In a probable fix, ``came`` is the control's value."""
     reproduced: bool | None = None
     """Whether the finding's reproduction showed the difference again, or None if it was not run."""
+
+    @property
+    def is_fix(self) -> bool:
+        """Whether this is a failure of the control, which the candidate does not have."""
+        return self.counts is not None and self.counts.is_fix
+
+    @property
+    def expects_control(self) -> bool:
+        """Whether ``expected`` is the control's value. A vector has its own expectation."""
+        return self.counts is not None and not self.is_fix and self.test is None
+
+    def describe_plays(self) -> str:
+        """Return how often each server showed this failure, and with which of them refjs agrees."""
+        assert self.counts is not None, "only a comparison with a control has counts"
+        _, candidate, control, rounds = self.counts
+        plays = f"{rounds - control} of {rounds} plays, and the candidate in {rounds - candidate} of {rounds}"
+        return (
+            f"The control did this in {plays}. refjs agrees with the candidate."
+            if self.is_fix
+            else self.counts.describe()
+        )
 
     @property
     def vectors(self) -> list[str]:

@@ -370,6 +370,8 @@ def validate_pattern_syntax(pattern: object, location: str) -> None:
     elif isinstance(pattern, dict):
         matcher = is_operator_object(pattern)
         for key, value in pattern.items():
+            if matcher and key == "$as" and not (isinstance(value, str) and _VARIABLE.fullmatch(f"{{{{{value}}}}}")):
+                raise PatternError(f"at {location}.$as: the name must be a letter followed by letters, digits or _")
             if matcher and key != "$as":
                 _validate_operator_argument(key, value, f"{location}.{key}")
             # The keys inside ``$exact`` and ``$object`` are field names, even if they start with $.

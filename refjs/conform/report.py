@@ -1,10 +1,9 @@
-"""Formats the verdicts of a conformance run as terminal tables, JSON and JUnit XML."""
+"""Formats the verdicts of a conformance run as terminal tables and JSON."""
 
 from __future__ import annotations
 
 from collections import Counter
 from typing import Final
-from xml.etree import ElementTree as ET
 
 from rich.console import Console
 from rich.table import Table
@@ -29,7 +28,6 @@ from refjs.conform.run import (
 )
 from refjs.conform.scorecard import Scorecard
 from refjs.conform.vector import Need
-from refjs.core.types.units import SECOND
 from refjs.support.terminal import escape_control_chars
 
 _RULE_SHOWN: Final = 240
@@ -212,45 +210,8 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
     return described
 
 
-def report_to_junit(target: str, report: Report | None, further: ET.Element | None = None) -> str:
-    """Return JUnit XML with one test suite per test area and one test case per vector.
-
-    ``further`` is an additional test suite to append to the XML.
-    """
-    root = ET.Element("testsuites", name=escape_non_printable(f"refjs conform {target}"))
-    for area in [] if report is None else list_test_areas(report):
-        assert report is not None, "areas exist only if there is a report"
-        outcomes = [each for each in report.outcomes if each.entry.area == area]
-        failures = sum(each.verdict is Verdict.FAILED for each in outcomes)
-        skipped = sum(each.verdict not in {Verdict.FAILED, Verdict.PASSED} for each in outcomes)
-        counts = {"tests": str(len(outcomes)), "failures": str(failures), "skipped": str(skipped)}
-        suite = ET.SubElement(root, "testsuite", {"name": escape_non_printable(area), **counts})
-        for outcome in outcomes:
-            _add_junit_testcase(suite, outcome)
-    if further is not None and len(further):
-        root.append(further)
-    ET.indent(root)
-    return str(ET.tostring(root, encoding="unicode", xml_declaration=True))
-
-
 def escape_non_printable(text: str) -> str:
     """Escape the non-printable characters in ``text``, which XML may not allow."""
+    if text.isprintable():
+        return text
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)
-
-
-def _add_junit_testcase(suite: ET.Element, outcome: Outcome) -> None:
-    vector, failure = outcome.entry.vector, outcome.failure
-    seconds = f"{outcome.elapsed // SECOND}.{outcome.elapsed % SECOND // 1_000_000:03d}"
-    name = f"{vector.id} {vector.title}"
-    case = ET.SubElement(
-        suite,
-        "testcase",
-        {"classname": escape_non_printable(outcome.entry.path), "name": escape_non_printable(name), "time": seconds},
-    )
-    if outcome.verdict is Verdict.FAILED and failure is not None:
-        message = f"{failure.location} ({failure.step}): expected {failure.expected}, got {failure.actual}"
-        ET.SubElement(case, "failure", {"message": escape_non_printable(message)}).text = "\n".join(
-            map(escape_non_printable, outcome.transcript)
-        )
-    elif outcome.verdict is not Verdict.PASSED:
-        ET.SubElement(case, "skipped", {"message": escape_non_printable(outcome.reason or outcome.verdict.value)})

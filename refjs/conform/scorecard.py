@@ -15,7 +15,7 @@ from rich.table import Table
 from refjs.conform.deviation import Deviation
 from refjs.conform.levels import BASICS, Level, level_of_deviation, level_of_vector
 from refjs.conform.matching import Json
-from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
+from refjs.conform.run import AS_CONTROL, BLOCKED, BY_CHANCE, NO_LEVEL, Outcome, Report, Verdict
 from refjs.support.terminal import escape_control_chars
 
 
@@ -26,6 +26,8 @@ class Result(StrEnum):
     PASS = "pass"  # noqa: S105 (not a password)
     FAIL = "fail"
     EXCUSED = "excused"  # The baseline lists every failure.
+    AS_CONTROL = "same as control"  # Vectors fail, but none of them sets the server apart from the control.
+    PARTIAL = "partly tested"  # Nothing failed, but too little ran for a pass.
     BLOCKED = "blocked"  # Nothing failed, but some vectors rely on an operation that is broken in another level.
     MISSING = "missing"  # The server lacks the level, and the user has not accepted that.
     UNSUPPORTED = "not supported"
@@ -39,6 +41,7 @@ _STYLES: Final = {
     Result.MISSING: "bold red",
     Result.EXCUSED: "yellow",
     Result.BLOCKED: "yellow",
+    Result.AS_CONTROL: "yellow",
 }
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>&|~$@#!:]")
 _LABEL: Final = "NATS conformance"
@@ -78,12 +81,33 @@ class Scorecard(NamedTuple):
     """What was tried for a level that the server may lack only because of its configuration."""
     subject: str = "Server"
     tests: str = "vectors"
+    verdict: str = "passed"
+    summary: Sequence[str] = ()
+    """The sentences that say what was examined, and end with the verdict."""
+    examined: int = 0
+    """The number of vectors, traces or scenarios that ran."""
+    is_partial: bool = False
+
+    def with_verdict(self, verdict: str, summary: Sequence[str], examined: int, *, is_partial: bool) -> Scorecard:
+        """Return a copy with the verdict of the whole run. If that run ``is_partial``, no level passes."""
+        rows = [
+            row._replace(result=Result.PARTIAL) if is_partial and row.result is Result.PASS else row
+            for row in self.rows
+        ]
+        return self._replace(rows=rows, verdict=verdict, summary=summary, examined=examined, is_partial=is_partial)
 
     @property
     def percent_passed(self) -> int:
-        """The share of the applicable vectors that passed. It is rounded down, so 100 means that none failed."""
+        """The share of the applicable vectors that passed, rounded down. Only a complete run that passed has 100."""
         passed = sum(row.passed for row in self.rows)
-        return 100 * passed // (passed + sum(row.failed + row.blocked for row in self.rows) or 1)
+        percent = 100 * passed // (passed + sum(row.failed + row.blocked for row in self.rows) or 1)
+        return percent if self._has_score else min(percent, 99)
+
+    @property
+    def _has_score(self) -> bool:
+        """Whether the vectors tell the whole story. They do not if few ran, or if only traces or levels failed."""
+        has_failed = self.verdict != "passed" or any(row.result in {Result.FAIL, Result.MISSING} for row in self.rows)
+        return not self.is_partial and (not has_failed or any(row.failed + row.blocked for row in self.rows))
 
     @property
     def missing_levels(self) -> list[Level]:
@@ -98,7 +122,10 @@ class Scorecard(NamedTuple):
         tests = f"{passed:,} of {applicable:,} applicable {self.tests}"
         untested = sum(row.result is Result.UNTESTED for row in self.rows)
         note = f" ({untested} not tested)" if untested else ""
-        return f"Passed {self._format_passed_level_count}{note} and {tests} ({self.percent_passed} %)."
+        if self.is_partial:
+            return f"The run has no score, because it tested no level in full. It passed {tests}."
+        score = f" ({self.percent_passed} %)" if self._has_score else ""
+        return f"Passed {self._format_passed_level_count}{note} and {tests}{score}."
 
     @property
     def _format_passed_level_count(self) -> str:
@@ -122,24 +149,27 @@ class Scorecard(NamedTuple):
             *(row.cells for row in self.rows),
         ]
         table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
-        notes = "".join(f"\n{_escape_markdown(note)}\n" for note in self.notes)
+        notes = "".join(f"\n{_escape_markdown(note)}\n" for note in (*self.notes, *self.summary))
         return f"## {_LABEL}\n\n{self.subject}: {server}\n\n{table}\n{self.score_sentence}\n{notes}"
 
     def as_json(self) -> dict[str, Json]:
         """Return the scorecard for the JSON report."""
         return {
+            "verdict": self.verdict,
             "percent": self.percent_passed,
             "levels": [row._asdict() for row in self.rows],
             "notes": list(self.notes),
         }
 
     def as_badge(self) -> str:
-        """Return a self-contained SVG badge with the number of passed levels and the score."""
-        texts = (_LABEL, f"{self._format_passed_level_count}, {self.percent_passed}%")
+        """Return a self-contained SVG badge with the verdict, the score and the number of tests."""
+        facts = [] if self.is_partial else [self._format_passed_level_count]
+        facts += [f"{self.percent_passed}%"] if self._has_score else []
+        texts = (_LABEL, f"{self.verdict}: {', '.join([*facts, f'{self.examined:,} tests'])}")
         widths = [round(sum(_WIDTHS.get(each, _CHARACTER) for each in text)) + 2 * _PADDING for text in texts]
         size = {"width": str(sum(widths)), "height": "20", "role": "img", "aria-label": ": ".join(texts)}
         svg = ET.Element("svg", {"xmlns": "http://www.w3.org/2000/svg", **size})
-        ET.SubElement(svg, "title").text = self.score_sentence
+        ET.SubElement(svg, "title").text = escape_control_chars(" ".join([self.score_sentence, *self.summary]))
         font = {"fill": "#fff", "font-family": "Verdana,DejaVu Sans,sans-serif", "font-size": "11", "y": "14"}
         for text, left, width, colour in zip(texts, (0, widths[0]), widths, ("#555", self._badge_colour), strict=True):
             ET.SubElement(svg, "rect", x=str(left), width=str(width), height="20", fill=colour)
@@ -149,9 +179,11 @@ class Scorecard(NamedTuple):
     @property
     def _badge_colour(self) -> str:
         results = {row.result for row in self.rows} - {Result.UNSUPPORTED, Result.UNTESTED}
-        if results == {Result.PASS}:
+        if self.verdict == "inconclusive":
+            return "#6e7781"
+        if self.verdict == "passed" and results <= {Result.PASS, Result.PARTIAL, Result.AS_CONTROL}:
             return "#2e7d32"
-        return "#9a6700" if self.percent_passed >= _NEARLY else "#c62828"
+        return "#9a6700" if self._has_score and self.percent_passed >= _NEARLY else "#c62828"
 
 
 def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collection[Level] = ()) -> Scorecard:
@@ -167,7 +199,11 @@ def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collecti
     ]
     version, checked_as = report.profile.version, report.profile.checked_as
     checked = "" if version == checked_as else f", checked as nats-server {checked_as}"
-    return Scorecard(f"{report.target}, version {version}{checked}", rows, list(_describe_unformed_cluster(report)))
+    notes, reasons = list(_describe_unformed_cluster(report)), Counter(each.reason for each in report.outcomes)
+    notes += [
+        f"In {reasons[each]:,} of the failed vectors, {each}." for each in (AS_CONTROL, BY_CHANCE) if reasons[each]
+    ]
+    return Scorecard(f"{report.target}, version {version}{checked}", rows, notes)
 
 
 def _describe_unformed_cluster(report: Report) -> Iterator[str]:
@@ -199,7 +235,8 @@ def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_w
     if findings or counts[Verdict.FAILED]:
         result = Result.FAIL
     elif counts[Verdict.EXPECTED]:
-        result = Result.EXCUSED
+        reasons = {each.reason for each in outcomes if each.verdict is Verdict.EXPECTED}
+        result = Result.AS_CONTROL if reasons <= {AS_CONTROL, BY_CHANCE} else Result.EXCUSED
     elif blocked:
         result = Result.BLOCKED
     elif passed:

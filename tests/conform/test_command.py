@@ -16,6 +16,7 @@ import pytest
 from refjs.cli.main import main
 from refjs.conform.command import MET, NOT_MET, UNREACHABLE, WRONG_USAGE
 from refjs.conform.link import CANNOT_CONNECT
+from refjs.conform.reports.coverage import INCONCLUSIVE
 from refjs.support.terminal import Progress
 from refjs.testing import RefjsServer
 
@@ -200,12 +201,13 @@ def test_run_without_results_leaves_report_files_unchanged(tmp_path: Path) -> No
 def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> None:
     """All skipped vectors are counted in one line, and ``--verbose`` lists each with its reason."""
     words = ["conform", "run", "in-process:2.10.25", "--vector", "STR-DIR-006/[12]"]
-    assert main(words) == MET
-    score, _, rest = capsys.readouterr().out.partition("%).\n")
-    [line] = rest.splitlines()
-    assert "levels (1 not tested)" in score
+    assert main(words) == INCONCLUSIVE
+    score, _, rest = capsys.readouterr().out.partition("applicable vectors.\n")
+    line, *verdict = rest.splitlines()
+    assert "not tested" in score
     assert line == "Skipped 2 vectors: 2 for other releases (--verbose lists them)."
-    assert main([*words, "--verbose"]) == MET
+    assert verdict == ["Examined 0 of 0 vectors.", "No test ran.", "Inconclusive: the run examined too little to pass."]
+    assert main([*words, "--verbose"]) == INCONCLUSIVE
     assert capsys.readouterr().out.count(": applies only to 2.11 and later") == 2
 
 

@@ -190,9 +190,15 @@ def test_request_subject_maps_to_its_api_endpoint(subject: str, asked: str) -> N
     assert api_endpoint_of_subject(subject) == asked
 
 
-def test_budget_accepts_only_hours_minutes_and_seconds() -> None:
-    """A budget is written in hours, minutes and seconds. Any other text is refused."""
-    assert [parse_duration_seconds(text) for text in ("90s", "10m", "1h", "1h30m5s")] == [90, 600, 3600, 5405]
+def test_budget_accepts_only_durations_with_units() -> None:
+    """A budget is written in days, hours, minutes and seconds. Any other text is refused."""
+    assert [parse_duration_seconds(text) for text in ("90s", "10m", "1h", "1h30m5s", "7d")] == [
+        90,
+        600,
+        3600,
+        5405,
+        604800,
+    ]
     for text in ("", "10", "m", "10x"):
         with pytest.raises(ValueError, match="^" + text):
             parse_duration_seconds(text)

@@ -224,8 +224,8 @@ def test_missing_level_is_a_failure_in_the_junit_file(levels: str, failed: list[
 def test_level_option_fails_a_selection_if_jetstream_is_off(
     level: str, rule: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Every selected vector is skipped, which is a success only if no level is required."""
-    assert main(["conform", "run", "in-process", "--requirement", rule]) == 0
+    """Every selected vector is skipped, which is inconclusive if no level is required."""
+    assert main(["conform", "run", "in-process", "--requirement", rule]) == 6
     assert main(["conform", "run", "in-process", "--requirement", rule, "--level", level]) == 1
     assert re.search(rf"{level}\W+missing", capsys.readouterr().out)
 

@@ -80,7 +80,7 @@ def test_reproductions_preserve_special_characters_in_payloads() -> None:
 
 @pytest.mark.long
 def test_generated_repro_script_exits_one_only_on_the_faulty_server(tmp_path: Path) -> None:
-    """The nats-py program also prints the actual value next to the expected one."""
+    """The program without refjs also prints the actual value next to the expected one."""
     file = tmp_path / "shown.py"
     file.write_text(scripts.other_forms(_too_many_kept(), DEFAULT).program)
     with evening_server.running() as faulty, InProcessServer() as correct:
@@ -118,8 +118,7 @@ def test_a_finding_is_reproduced_before_it_is_reported(tmp_path: Path) -> None:
         ran = subprocess.run([sys.executable, tmp_path / "program.py", faulty.url], timeout=120, check=False)
         assert reproduce(_test_in(finding["scripts"]["reproduction"]), [server.url]) == 0
     assert (code, finding["reproduced"], ran.returncode) == (1, True, 1)
-    assert "import nats" in finding["scripts"]["program"]
-    assert "from refjs" not in finding["scripts"]["program"]
+    assert "refjs" not in finding["scripts"]["program"]
 
 
 def test_unreproducible_failure_is_listed_as_unconfirmed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -243,7 +242,7 @@ def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.Mo
             raise KeyError("9")
 
     monkeypatch.setattr(Scheduler, "run", run)
-    monkeypatch.setattr("refjs.conform.hunting.search.select_generated_cases", lambda *_: ())
+    monkeypatch.setattr("refjs.conform.hunting.search.build_generated_cases", lambda *_: ())
     sent: list[Message] = []
     Searcher(Search(Need.RESTARTS, "nats://127.0.0.1:1", "", DEFAULT.release, 1, 60.0), sent.append).run()
     assert ([type(each) for each in sent], len(turns)) == ([InternalError, Done], 2)
@@ -260,8 +259,8 @@ def test_a_trace_may_lose_its_connection_while_it_waits_for_a_restart() -> None:
 
         def arrivals(self, until: int) -> list[Arrival]:
             if not dropped and inner.now() > EPOCH + 200_000_000:
-                dropped.append("0")
-                return [Arrival("0", None)]
+                dropped.append("a")
+                return [Arrival("a", None)]
             return inner.arrivals(min(until, inner.now() + 10_000_000))
 
     traces = [Trace(steps=[Restart(at=at)], end=600) for at in (0, 500)]

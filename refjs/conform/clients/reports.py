@@ -6,16 +6,15 @@ import json
 import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from html import escape
 from typing import Final, final
-from xml.etree import ElementTree as ET
 
 from rich.console import Console
 
 from refjs.conform.clients.suite import Outcome
 from refjs.conform.levels import Level
-from refjs.conform.report import escape_non_printable, format_count_with_noun, report_to_junit
-from refjs.conform.reports.page import render_scorecard, wrap_in_html_document
+from refjs.conform.report import escape_non_printable, format_count_with_noun
+from refjs.conform.reports.junit import Case, render_junit
+from refjs.conform.reports.page import render_page
 from refjs.conform.run import Verdict
 from refjs.conform.scorecard import Result, Row, Scorecard
 from refjs.support.terminal import escape_control_chars
@@ -39,7 +38,13 @@ class ClientReport:
         ]
         self.failed = [each for each in self.outcomes if each.verdict is Verdict.FAILED]
         rows = [row for level in Level if (row := self._build_scorecard_row(level)) is not None]
-        self.card = Scorecard(client, rows, subject="Client", tests="scenarios")
+        played = sum(each.verdict is not Verdict.SKIPPED for each in outcomes)
+        verdict = "failed" if self.failed else "passed" if played else "inconclusive"
+        summary = [
+            f"Examined {played:,} of {format_count_with_noun(len(outcomes), 'scenario')}.",
+            f"{verdict.capitalize()}.",
+        ]
+        self.card = Scorecard(client, rows, (), "Client", "scenarios", verdict, summary, played)
 
     def _is_baseline_failure(self, outcome: Outcome) -> bool:
         return outcome.harm is not None and outcome.scenario.name in self._baseline
@@ -75,6 +80,7 @@ class ClientReport:
             write(f"{each.scenario.name}: {each.verdict}; {each.reason}", "dim")
         for reason, count in Counter(each.reason for each in others if each.verdict is Verdict.SKIPPED).items():
             write(f"Skipped {format_count_with_noun(count, 'scenario')}: {reason}.", "yellow")
+        write(" ".join(self.card.summary), "bold")
 
     def format_baseline(self) -> str:
         """Return a baseline that excuses every failure of this run. Existing reasons are kept."""
@@ -98,46 +104,40 @@ class ClientReport:
             for each in self.outcomes
         ]
         counts = {verdict.value: sum(each.verdict is verdict for each in self.outcomes) for verdict in Verdict}
-        summary = {"target": self.card.server, "counts": counts, "scorecard": self.card.as_json()}
+        summary = {
+            "target": self.card.server,
+            "verdict": self.card.verdict,
+            "counts": counts,
+            "scorecard": self.card.as_json(),
+        }
         return json.dumps(summary | {"scenarios": scenarios}, indent=2) + "\n"
 
     def format_junit(self) -> str:
         """Return JUnit XML with one test case for each scenario."""
-        skipped = sum(each.verdict in (Verdict.SKIPPED, Verdict.EXPECTED) for each in self.outcomes)
-        counts = {"tests": len(self.outcomes), "failures": len(self.failed), "skipped": skipped}
-        suite = ET.Element("testsuite", {name: str(count) for name, count in counts.items()}, name="client")
+        cases = []
         for each in self.outcomes:
-            names = {"classname": each.scenario.workload_name, "name": each.scenario.name}
-            case = ET.SubElement(suite, "testcase", names, time=f"{each.seconds:.3f}")
+            case = Case(f"client/{each.scenario.workload_name}", each.scenario.name, "", each.reason, (), each.seconds)
             if each.verdict is Verdict.FAILED:
                 lines = [_scenario_title_with_advice(each), self._format_rerun_command(each), *each.transcript]
-                ET.SubElement(case, "failure", message=each.reason, type=str(each.harm)).text = "\n".join(lines)
-            elif each.verdict is not Verdict.PASSED:
-                ET.SubElement(case, "skipped", message=each.reason)
-        return report_to_junit(self.card.server, None, suite)
+                case = case._replace(result="failure", details=lines, kind=str(each.harm))
+            cases.append(
+                case._replace(result="skipped") if each.verdict in (Verdict.SKIPPED, Verdict.EXPECTED) else case
+            )
+        return render_junit(self.card.server, cases, self.card.verdict, self.card.summary)
 
     def format_html(self) -> str:
         """Return a self-contained page."""
-        body = [
-            f"<h1>{escape(self.card.server)}</h1><p class=lead>{self.card.score_sentence}</p>",
-            render_scorecard(self.card),
-        ]
-        for heading, verdict in (("Findings", Verdict.FAILED), ("Excused by the baseline", Verdict.EXPECTED)):
-            if found := [each for each in self.outcomes if each.verdict is verdict]:
-                body += [f"<section><h2>{heading}</h2>", *map(self._render_finding, found), "</section>"]
-        if skipped := [each for each in self.outcomes if each.verdict is Verdict.SKIPPED]:
-            items = "".join(f"<li><code>{each.scenario.name}</code>: {escape(each.reason)}" for each in skipped)
-            body.append(f"<section><h2>Skipped</h2><ul>{items}</ul></section>")
-        return wrap_in_html_document(self.card.server, body)
-
-    def _render_finding(self, outcome: Outcome) -> str:
-        summary = f"<code>{outcome.scenario.name}</code> <b>{outcome.harm}</b>: {escape(outcome.reason)}"
-        blocks = "".join(
-            f"<pre>{escape(each)}</pre>"
-            for each in (self._format_rerun_command(outcome), "\n".join(outcome.transcript))
+        headings = {Verdict.FAILED: "Findings", Verdict.EXPECTED: "Excused by the baseline", Verdict.SKIPPED: "Skipped"}
+        return render_page(
+            "client.html",
+            title=self.card.server,
+            card=self.card,
+            verdict=self.card.verdict,
+            summary=self.card.summary,
+            sections={name: [each for each in self.outcomes if each.verdict is key] for key, name in headings.items()},
+            describe=_scenario_title_with_advice,
+            repeat=self._format_rerun_command,
         )
-        situation = f"<p>{escape(_scenario_title_with_advice(outcome))}</p>"
-        return f"<details class=finding><summary>{summary}</summary>{situation}{blocks}</details>"
 
 
 def _scenario_title_with_advice(outcome: Outcome) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -19,16 +18,20 @@ from refjs.conform.link import TargetError
 from refjs.conform.report import format_count_with_noun
 from refjs.conform.reports import baseline
 from refjs.conform.reports.judgement import redact_failure
-from refjs.conform.reports.output import add_report_flags, print_summary_and_write_files
+from refjs.conform.reports.output import (
+    add_report_flags,
+    print_summary_and_write_files,
+    write_junit_for_unreachable_server,
+)
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
+from refjs.control.fields import parse_signed_duration
+from refjs.core.types.units import HOUR, SECOND
 from refjs.support.terminal import Progress
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
 
-_BUDGET: Final = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?")
-_SECONDS: Final = (3600, 60, 1)
 _EXAMPLES: Final = """
 examples:
   refjs conform hunt --start './new-server -c {config}' --control './old-server -c {config}'
@@ -69,7 +72,7 @@ def add_parser(subparsers: SubParsers) -> None:
         metavar="COMMAND",
         help="start the server with COMMAND, so that restarts are tested too (see refjs conform run --help)",
     )
-    budget = f"how long to search, such as 90s, 10m or 1h (default: 10m, at most {MAX_HOURS}h)"
+    budget = f"how long to search, such as 90s, 1h30m or 7d (default: 10m, at most {MAX_HOURS}h)"
     parser.add_argument("--budget", type=_parse_time_budget, default=600.0, metavar="TIME", help=budget)
     parser.add_argument(
         "--as", dest="release", metavar="RELEASE", help="check against this release's intended behaviour"
@@ -82,18 +85,18 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def parse_duration_seconds(text: str) -> float:
-    """Convert a duration such as ``1h30m`` or ``90s`` to seconds. Raise ``ValueError`` if it is invalid."""
-    match = _BUDGET.fullmatch(text)
-    if match is None or not text:
+    """Convert a duration such as ``90s``, ``1h30m`` or ``7d`` to seconds. Raise ``ValueError`` if it is invalid."""
+    duration = parse_signed_duration(text)
+    if duration is None or duration < 0:
         raise ValueError(text)
-    return float(sum(int(part or 0) * seconds for part, seconds in zip(match.groups(), _SECONDS, strict=True)))
+    return duration / SECOND
 
 
 def _parse_time_budget(text: str) -> float:
     with suppress(ValueError):
-        if (seconds := parse_duration_seconds(text)) <= MAX_HOURS * _SECONDS[0]:
+        if (seconds := parse_duration_seconds(text)) <= MAX_HOURS * HOUR / SECOND:
             return seconds
-    raise argparse.ArgumentTypeError(f"must be a duration such as 90s, 10m or 1h30m, and at most {MAX_HOURS}h")
+    raise argparse.ArgumentTypeError(f"must be a duration such as 90s, 1h30m or 7d, and at most {MAX_HOURS}h")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:
@@ -123,16 +126,18 @@ def run(args: argparse.Namespace, console: Console) -> int:
         report=report,
     )
     hunt.levels, hunt.strict, hunt.random_only = args.level, args.strict, args.random_only
+    hunt.results.is_random_only = args.random_only
     try:
         with progress:
             hunt.run(args.budget)
     except KeyboardInterrupt:
         hunt.results.interrupted = True
         console.print("Interrupted. These are the results so far.")
-    except (TargetError, VectorError, OSError):
+    except (TargetError, VectorError, OSError) as error:
         if not hunt.results.failures:
+            write_junit_for_unreachable_server(args, error)
             raise
-        hunt.results.untried.append("The hunt ended early.")
+        hunt.results.doubts.append("The hunt ended early.")
         print_summary_and_write_files(args, hunt.results, console, reproduce_findings)
         raise
     except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)

@@ -9,6 +9,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.levels import level_of_deviation
 from refjs.conform.matching import Json
 from refjs.conform.reports import rules
+from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.scripts import Scripts
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure
 from refjs.conform.reports.summary import describe_failure
@@ -19,6 +20,7 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
     """Return a finding as a JSON object."""
     return {
         "id": finding.id,
+        "headline": describe_harm(finding),
         "sentence": describe_failure(finding),
         "title": finding.title,
         "level": level_of_deviation(finding).value,

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from refjs.conform.deviation import Deviation
 from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.matching import Json
-from refjs.conform.traces.trace import Ack, Request, Step
+from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Step
 
 _INDEX: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})(?: ([^\r]*))?")
@@ -90,6 +90,8 @@ def operation_name_of_step(step: Step | None) -> str:
     """Return a step's operation, such as ``STREAM.MSG.GET``, ``publish`` or ``ack``, or an empty string for None."""
     if isinstance(step, Ack):
         return "ack"
+    if isinstance(step, Operate | Disrupt):
+        return step.action if isinstance(step, Operate) else f"server {step.fault}"
     if not isinstance(step, Request):
         return "" if step is None else "subscription"
     return api_endpoint_of_subject(step.subject)

@@ -171,6 +171,9 @@ def failures_from_trace_finding(
     finding: Finding, case: Case, *, needs: str = "", minimal: bool = True
 ) -> list[Deviation]:
     """Return the differences in the first message of a trace that differs from the reference."""
+    if finding.counts is not None and finding.counts.is_fix:  # The failure is the control's.
+        swapped = finding.mismatch._replace(ours=finding.mismatch.theirs, theirs=finding.mismatch.ours)
+        finding = finding._replace(mismatch=swapped, ours=finding.theirs, theirs=finding.ours)
     trace, mismatch = finding.trace, finding.mismatch
     common = Deviation(
         rules=case.rules,
@@ -215,7 +218,7 @@ def _split_failure_by_message_field(common: Deviation) -> Iterator[Deviation]:
     found = diff_message_parts({name: exact_pattern(value) for name, value in wanted.items()}, parts, {})
     harmful = [each for each in found if each.imitation is None]
     if common.trace is not None and has_restarts(common.trace):
-        # After a restart the comparison accepts some lost state, so only the value that it rejected is certain.
+        # After a restart the comparison accepts a slow mirror or source, so only the rejected value is certain.
         path = common.place.partition("].")[2]
         harmful = [each for each in harmful if each.location.startswith(path) or path.startswith(each.location)]
     yield from (_build_failure_from_difference(common, each, index) for each in harmful or found)

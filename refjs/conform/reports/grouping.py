@@ -11,6 +11,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import filterfalse
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -22,6 +23,7 @@ from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step, is_read_only, operation_name_of_step
 from refjs.conform.reports.failures import of_vectors
+from refjs.conform.reports.harm import Harm, classify_harm
 from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
@@ -36,6 +38,7 @@ SAME_ERROR: Final = "same wrong error"
 NEVER_RIGHT: Final = "no vector got this right"
 CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
 SAME_TRIGGER: Final = "the test contains a minimal failing trace"
+SAME_HARM: Final = "same harm, and the test contains the steps of a minimal trace"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
 SAME_CREATION: Final = "both tests show a wrong creation time"
 SAME_FLOOR: Final = "both tests show a wrong ack floor of a new consumer"
@@ -45,6 +48,12 @@ CONSEQUENCE: Final = "occurs only together with the main failure"
 _NOT_FOUND: Final = frozenset({"404", "408", "10014", "10037", "10059", "10071"})
 """Errors that describe the state of the server. They say nothing about how it got into that state."""
 _CREATES_CONSUMER: Final = ("CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
+_ALSO_SHOWN_BY: Final = {
+    Harm.LOST: {Harm.MISSED, Harm.TOO_FEW_PENDING, Harm.SEQUENCE, Harm.SIZE},
+    Harm.KEPT: {Harm.UNWANTED, Harm.TOO_MANY_PENDING, Harm.SEQUENCE, Harm.SIZE},
+    Harm.DUPLICATE: {Harm.KEPT, Harm.UNWANTED, Harm.TOO_MANY_PENDING, Harm.SEQUENCE, Harm.SIZE},
+}
+"""The harms that follow from another one, if a client looks at the same state through another request."""
 _STACK_LINES: Final = 3
 _VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+")
 """Matches the parts of a stack trace that differ between two crashes with one cause."""
@@ -202,6 +211,7 @@ def _merge_failures_across_tests(nodes: Sequence[_Node], passes: Passes) -> None
         _link_to_simpler_failure(alike, passes)
     firsts = [first for first, *_ in _group_nodes_by_key(nodes, lambda node: node.test)]
     _link_to_minimal_trace(firsts)
+    _link_by_harm(nodes)
     if passes.version in RELEASES:
         known = known_failure_baseline(passes.version)
         failing = [node for node in firsts if node.failure.vector in known]
@@ -209,13 +219,15 @@ def _merge_failures_across_tests(nodes: Sequence[_Node], passes: Passes) -> None
 
 
 def _wrong_error_key(node: _Node) -> Hashable:
-    """Return a key for failures in which the same request got the same specific, unexpected error."""
+    """Return a key for failures in which the same request got the same specific error, or lacked it."""
     symptom = node.symptom
     if symptom.kind == Kind.OTHER_ERROR and not {symptom.expected, symptom.actual} & GENERIC_CODES:
         return symptom
     if symptom.kind == Kind.REFUSED and symptom.actual not in _NOT_FOUND:
         description = str(classify_deviation(node.failure).actual) if symptom.actual in GENERIC_CODES else ""
         return symptom, _NUMBER.sub("", description)
+    if symptom.kind == Kind.ACCEPTED and symptom.request.endswith(".CONFIG") and node.failure.test is None:
+        return symptom, str(classify_deviation(node.failure).expected)  # The description names the missing check.
     return None
 
 
@@ -306,6 +318,26 @@ def _link_to_minimal_trace(firsts: Sequence[_Node]) -> None:
                 break
 
 
+def _link_by_harm(nodes: Sequence[_Node]) -> None:
+    """Link each failure to a minimal trace that does the same harm, and whose state changes its test also makes.
+
+    The requests that only read may differ. The test may change more only if the trace loses or keeps messages at an
+    operation such as a purge or a kill, because other harms and mere updates have too many causes.
+    """
+    harms = [(node, harm) for node in nodes if not node.failure.fatal and (harm := classify_harm(node.failure))]
+    changes = {
+        node: {each.kind for each in settings_used_by_steps(filterfalse(is_read_only, node.failure.earlier))}
+        for node, _ in harms
+    }
+    for cause, harm in harms:
+        operations = {each.owner for each in changes[cause] if not each.name}
+        is_wide = harm in _ALSO_SHOWN_BY and bool(operations - {"STREAM.UPDATE"})
+        for node, other in harms if cause.failure.minimal and operations else ():
+            contains = changes[cause] <= changes[node] if is_wide else changes[cause] == changes[node]
+            if contains and (other is harm or other in _ALSO_SHOWN_BY.get(harm, ())):
+                node.try_merge_into_group(cause, SAME_HARM)
+
+
 def _is_config_validation_failure(node: _Node) -> bool:
     """Return whether a failure is about accepting a configuration, and not about what the configuration does."""
     return node.symptom.request.endswith(".CONFIG")
@@ -380,10 +412,8 @@ def _shows_wrong_state(node: _Node) -> bool:
 def _build_finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
     causes = [node for node in group if node.position not in consequences] or list(group)
     new = [node for node in group if node.failure.excused is None]
-    shown = min(
-        _select_most_reliable([node for node in causes if node.failure.excused is None] or new or causes),
-        key=_most_informative_first_key,
-    )
+    telling = [node for node in new if node.position not in consequences or _shows_message_count(node)]
+    shown = min(_select_most_reliable(telling or new or causes), key=_most_informative_first_key)
     named = min(
         _select_most_reliable(causes),
         key=lambda node: (node.simplest_first_key[:2], node.failure.vector, node.position),
@@ -398,6 +428,11 @@ def _build_finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
         seconds=min(node.failure.seconds for node in group),
         failures=[shown.failure, *others],
     )
+
+
+def _shows_message_count(node: _Node) -> bool:
+    """Return whether a trace shows a wrong number of stored messages, from which its other differences follow."""
+    return node.failure.test is None and node.symptom.field == "state.messages"
 
 
 def _select_most_reliable(nodes: Sequence[_Node]) -> Iterator[_Node]:
@@ -418,6 +453,7 @@ def _most_informative_first_key(node: _Node) -> tuple[object, ...]:
     return (
         failure.severity is not Severity.SECURITY,
         rank,
+        not _shows_message_count(node),
         not about_rule,
         node.simplest_first_key[:2],
         ORDER[failure.severity],

@@ -39,7 +39,7 @@ class Judgement(NamedTuple):
     """The findings that only imitate nats-server. The list is empty in strict mode."""
     excused: Sequence[Deviation]
     known: Sequence[Deviation]
-    """The known bugs of nats-server that traces showed."""
+    """The known differences between nats-server and refjs that traces showed."""
     verdicts: Report | None
     card: Scorecard | None
     untried: Sequence[str]
@@ -52,6 +52,17 @@ class Judgement(NamedTuple):
     """The command that starts the control, without secrets."""
     fixes: Sequence[Deviation] = ()
     """The probable fixes, which do not fail the run."""
+    is_random_only: bool = False
+
+    def with_errors(self, errors: Sequence[Mapping[str, str]]) -> Judgement:
+        """Return a copy with these internal errors, whose scorecard has the verdict that follows."""
+        judged = self._replace(errors=errors)
+        tests = self.coverage.vectors + sum(each.examined for each in self.coverage.searches)
+        is_partial = self.is_random_only or bool(self.coverage.doubts or errors)
+        card = self.card and self.card.with_verdict(
+            judged.verdict, judged.describe_verdict(), tests, is_partial=is_partial
+        )
+        return judged._replace(card=card)
 
     @property
     def exit_code(self) -> int:
@@ -75,7 +86,9 @@ class Judgement(NamedTuple):
             sentences.append("This hunt lists differences from refjs. To gate a change, pass --control.")
         standard = "the control" if self.control else "refjs"
         summaries = {"passed": f"no new difference from {standard}", "failed": f"the server differs from {standard}"}
-        summary = summaries.get(self.verdict, "the run examined too little to pass")
+        summary = summaries.get(
+            self.verdict, "refjs had an internal error" if self.errors else "the run examined too little to pass"
+        )
         return [*sentences, *self.coverage.doubts, f"{self.verdict.capitalize()}: {summary}."]
 
 
@@ -96,7 +109,9 @@ def evaluate_results(
     if results.can_run_reproductions:
         # Ctrl-C skips the reproductions, but the reports are still written.
         with suppress(KeyboardInterrupt), catch_and_record_errors(results.errors, "running the reproductions"):
-            new = sorted_by_urgency(merge_crashes_by_stack_trace(confirm(new, results)))
+            new = list(confirm(new, results))
+    with catch_and_record_errors(results.errors, "grouping the crashes"):
+        new = sorted_by_urgency(merge_crashes_by_stack_trace(new))
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _apply_baseline_to_verdicts(results.verdicts, findings, strict=strict)
@@ -115,12 +130,13 @@ def evaluate_results(
         verdicts=verdicts,
         card=None if verdicts is None else scorecard_of(verdicts, new, wanted),
         untried=[secrets.redact(each) for each in results.untried],
-        errors=unique_internal_errors_json(results),
+        errors=(),
         random_traces=results.random_traces,
         coverage=measure_coverage(verdicts, results.searches, [secrets.redact(each) for each in doubts]),
         control=redact_command(results.control or ""),
         fixes=fixes,
-    )
+        is_random_only=results.is_random_only,
+    ).with_errors(unique_internal_errors_json(results))
 
 
 def _is_unconfirmed(finding: Deviation) -> bool:
@@ -149,6 +165,9 @@ def redact_failure(failure: Deviation, secrets: Secrets) -> Deviation:
     if failure.came in ENDINGS:  # This text comes from refjs, and the kind of failure is derived from it.
         return failure
     answer = [secrets.redact_json(each) for each in failure.answer]
+    if failure.counts is not None and failure.test is None:  # The other value comes from a server too.
+        reference = [secrets.redact_json(each) for each in failure.reference]
+        failure = structs.replace(failure, expected=secrets.redact_json(failure.expected), reference=reference)
     return structs.replace(failure, came=secrets.redact_json(failure.came), answer=answer)
 
 

@@ -7,7 +7,6 @@ import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
-from xml.etree import ElementTree as ET
 
 from rich.console import Console
 
@@ -16,15 +15,20 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.flags import write_markdown_and_badge
 from refjs.conform.internal_error import catch_and_record_errors
 from refjs.conform.matching import Json
+from refjs.conform.redaction import Secrets, redacted_target_name
 from refjs.conform.reports import baseline
 from refjs.conform.reports.as_json import finding_json
+from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.judgement import Confirm, Judgement, evaluate_results, unique_internal_errors_json
+from refjs.conform.reports.junit import Case, render_junit
 from refjs.conform.reports.page import render_html_report
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_script
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.reports.terminal import print_findings
+from refjs.conform.reports.terminal import list_details, print_findings
+from refjs.conform.run import Outcome, Verdict
 from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.units import SECOND
 from refjs.support.terminal import Progress, escape_control_chars
 
 _CONTROL_HELP: Final = (
@@ -73,7 +77,7 @@ def print_summary_and_write_files(
             " symptom. Add --write-baseline to convert it.",
             soft_wrap=True,
         )
-    judged = judged._replace(errors=unique_internal_errors_json(results))
+    judged = judged.with_errors(unique_internal_errors_json(results))
     for error in judged.errors:
         console.print(
             escape_control_chars(f"{error['sentence']} The results are incomplete."), style="bold red", soft_wrap=True
@@ -82,6 +86,14 @@ def print_summary_and_write_files(
     console.print("\n".join(map(escape_control_chars, details)), soft_wrap=True)
     console.print(verdict, style="bold", soft_wrap=True)
     return judged.exit_code
+
+
+def write_junit_for_unreachable_server(args: argparse.Namespace, error: Exception) -> None:
+    """Write the JUnit file of a run that has no results. A CI system would otherwise show none, or an old one."""
+    if args.junit is not None:
+        reason = Secrets.from_target(args.url, f"{args.start or ''} {args.control or ''}").redact(str(error))
+        text = render_junit(redacted_target_name(args.url, args.start), [], "inconclusive", ["No test ran.", reason])
+        args.junit.write_text(text, encoding="utf-8")
 
 
 def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Results) -> None:
@@ -93,12 +105,12 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
             return
         text = None
         with catch_and_record_errors(results.errors, f"writing the {name} report"):
-            text = _FORMATS[name](judged._replace(errors=unique_internal_errors_json(results)), scripts)
+            text = _FORMATS[name](judged.with_errors(unique_internal_errors_json(results)), scripts)
         if text is not None:
             path.write_text(text, encoding="utf-8")
 
-    if judged.card is not None:
-        write_markdown_and_badge(args, judged.card)
+    if (card := judged.with_errors(unique_internal_errors_json(results)).card) is not None:
+        write_markdown_and_badge(args, card)
     write(args.junit, "JUnit")
     write(args.html, "HTML")
     write(args.json, "JSON")  # This report comes last, so that it lists any internal error in the others.
@@ -142,20 +154,39 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
 
 def _render_junit_xml(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
     """Return JUnit XML, with an extra suite for missing levels, findings that no vector shows and internal errors."""
-    cases = [("failure", each.id, describe_failure(each)) for each in judged.new if not each.vectors]
+    findings = {name: each for each in (*judged.unconfirmed, *judged.new) for name in each.vectors}
+    outcomes = [] if judged.verdicts is None else judged.verdicts.outcomes
+    cases = [_build_vector_case(each, findings.get(each.entry.vector.id)) for each in outcomes]
+    for each in (each for each in judged.new if not each.vectors):
+        details = _list_finding_lines(each)
+        cases.append(Case("deviations", each.id, "failure", describe_harm(each), details, kind=each.severity))
     missing = [] if judged.card is None else judged.card.missing_levels
-    cases += [("failure", f"level {level}", f"The server lacks {level}.") for level in missing]
-    cases += [("skipped", each.id, str(each.excused)) for each in judged.excused if not each.vectors]
-    cases += [("skipped", each.id, each.known) for each in judged.known]
-    cases += [("error", "internal error", each["sentence"]) for each in judged.errors]
-    counts = {"tests": len(cases)}
-    for name, kind in (("failures", "failure"), ("skipped", "skipped"), ("errors", "error")):
-        counts[name] = sum(each[0] == kind for each in cases)
-    suite = ET.Element("testsuite", {"name": "deviations", **{name: str(count) for name, count in counts.items()}})
-    for kind, name, message in cases:
-        case = ET.SubElement(suite, "testcase", {"classname": "deviations", "name": report.escape_non_printable(name)})
-        ET.SubElement(case, kind, {"message": report.escape_non_printable(message)})
-    return report.report_to_junit(judged.target, judged.verdicts, suite)
+    cases += [Case("deviations", f"level {level}", "failure", f"The server lacks {level}.") for level in missing]
+    cases += [Case("deviations", each.id, "skipped", str(each.excused)) for each in judged.excused if not each.vectors]
+    cases += [Case("deviations/known", each.id, "skipped", each.known) for each in judged.known]
+    cases += [
+        Case("deviations/fixes", each.id, "skipped", describe_harm(each), _list_finding_lines(each))
+        for each in judged.fixes
+    ]
+    cases += [Case("deviations", "internal error", "error", each["sentence"]) for each in judged.errors]
+    return render_junit(judged.target, cases, judged.verdict, judged.describe_verdict())
+
+
+def _build_vector_case(outcome: Outcome, finding: Deviation | None) -> Case:
+    entry, failure = outcome.entry, outcome.failure
+    group = entry.path if entry.path.startswith(f"{entry.area}/") else f"{entry.area}/{Path(entry.path).name}"
+    case = Case(group, f"{entry.vector.id} {entry.vector.title}", seconds=outcome.elapsed / SECOND)
+    if outcome.verdict is not Verdict.FAILED or failure is None:
+        reason = outcome.reason or outcome.verdict.value
+        return case if outcome.verdict is Verdict.PASSED else case._replace(result="skipped", message=reason)
+    raw = f"{failure.location} ({failure.step}): expected {failure.expected}, got {failure.actual}"
+    lines = [raw, *([] if finding is None else _list_finding_lines(finding)), *outcome.transcript]
+    return case._replace(result="failure", message=raw if finding is None else describe_harm(finding), details=lines)
+
+
+def _list_finding_lines(finding: Deviation) -> list[str]:
+    details = (f"{label}: {line}" for label, lines in list_details(finding, verbose=True) for line in lines)
+    return [f"{finding.id}: {describe_failure(finding)}", *details]
 
 
 _FORMATS: Final = {"JUnit": _render_junit_xml, "HTML": render_html_report, "JSON": _as_json}

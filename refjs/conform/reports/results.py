@@ -33,7 +33,7 @@ class Results:
     verdicts: Report | None = None
     failures: list[Deviation] = field(default_factory=list)
     known: list[Deviation] = field(default_factory=list)
-    """The shortest failure for each known bug that appeared. These are not in ``failures``."""
+    """The shortest failure for each known difference that appeared. These are not in ``failures``."""
     fixes: list[Deviation] = field(default_factory=list)
     """The differences from the control in which refjs agrees with the candidate. These are not in ``failures``."""
     searches: list[Searched] = field(default_factory=list)
@@ -45,6 +45,8 @@ class Results:
     random_traces: list[dict[str, str | int]] = field(default_factory=list)
     """The kind of each search of a hunt, and the number of random traces that it examined."""
     interrupted: bool = False
+    is_random_only: bool = False
+    """Whether only the few vectors ran that detect the levels."""
 
     @property
     def can_run_reproductions(self) -> bool:

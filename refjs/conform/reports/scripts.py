@@ -1,12 +1,12 @@
-"""Renders the reproduction of a finding as a program, a vector, a protocol transcript and a nats-py program."""
+"""Renders the reproduction of a finding as `nats` commands, as two programs, as a vector and as a transcript."""
 
 from __future__ import annotations
 
 import dataclasses
 import json
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pprint import pformat
-from textwrap import wrap
 from typing import Final, NamedTuple
 
 from refjs.conform import vector
@@ -14,15 +14,17 @@ from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
 from refjs.conform.interpreter import step_index_from_location
 from refjs.conform.matching import Absent, Json
-from refjs.conform.reports.as_client_program import render_nats_py_program
+from refjs.conform.reports.as_commands import render_nats_commands
 from refjs.conform.reports.as_vector import NoVectorError, Object, convert_to_vector
 from refjs.conform.reports.as_wire import render_wire_transcript
+from refjs.conform.reports.harm import describe_finding
 from refjs.conform.reports.identity import symptom_of
+from refjs.conform.reports.program import format_comment
 from refjs.conform.reports.steps import describe_steps_to_failure
-from refjs.conform.reports.summary import describe_failure
+from refjs.conform.reports.trace_program import render_trace_program
+from refjs.conform.reports.vector_program import render_vector_program
 from refjs.conform.traces import trace
 from refjs.core.types.profile import Profile
-from refjs.support.terminal import escape_control_chars
 
 _WIDTH: Final = 116
 _OPERATIONS: Final[Mapping[object, str]] = {kind: name for name, kind in vector.STEPS.items()}
@@ -46,14 +48,16 @@ if __name__ == "__main__":
 
 
 class Scripts(NamedTuple):
-    """The reproduction of a finding in four forms. A form is an empty string if it cannot express the steps."""
+    """The reproduction of a finding in five forms. A form is an empty string if it cannot express the steps."""
 
     vector: str = ""
     program: str = ""
-    """A program that needs only nats-py."""
+    """A program that needs only Python."""
     wire: str = ""
     reproduction: str = ""
     """A program that needs refjs. This is the form that runs before the finding is reported."""
+    commands: str = ""
+    """A shell script that needs only the ``nats`` command."""
 
 
 def reproduce_call_argument(finding: Deviation, release: str | None) -> Object | None:
@@ -87,14 +91,15 @@ def reproduction_script(finding: Deviation, release: str | None) -> str:
     if test is None:
         return ""
     steps = (f"{number}. {step}" for number, step in enumerate(describe_steps_to_failure(finding), 1))
-    lines = [line for text in (describe_failure(finding), *steps) for line in wrap(escape_control_chars(text), _WIDTH)]
     traces = finding.suspects if finding.trace is None else [finding.trace]
     restarts = (
-        finding.test.required_server_control is not None if finding.test else any(map(trace.has_restarts, traces))
+        finding.test.required_server_control is not None
+        if finding.test
+        else any(trace.has_restarts(each) or trace.needs_cluster(each) for each in traces)
     )
     return _PROGRAM.format(
         id=finding.id,
-        comment="\n".join(f"# {line}" for line in lines),
+        comment="\n".join(map(format_comment, (describe_finding(finding), *steps))),
         arguments="--start 'COMMAND'" if restarts or finding.operations else "nats://127.0.0.1:4222",
         test=pformat(test, width=_WIDTH, sort_dicts=False),
     )
@@ -102,21 +107,21 @@ def reproduction_script(finding: Deviation, release: str | None) -> str:
 
 def other_forms(finding: Deviation, profile: Profile) -> Scripts:
     """Return the forms of a reproduction that the suite does not run. ``profile`` provides the correct responses."""
-    if finding.test is not None:
-        script = _truncate_at_failure(finding.test, finding.lane)
-    elif finding.trace is not None:
-        try:
-            script = convert_to_vector(finding.trace, profile, checked={finding.lane})
-        except NoVectorError:
-            return Scripts()
-    else:
-        return Scripts()
+    test, played = finding.test, finding.trace
+    scripts = Scripts(commands=_render_script_or_empty(lambda: render_nats_commands(finding)))
+    script = None
+    if test is not None:
+        scripts = scripts._replace(program=_render_script_or_empty(lambda: render_vector_program(finding, test)))
+        script = _truncate_at_failure(test, finding.lane)
+    elif played is not None:
+        program = _render_script_or_empty(lambda: render_trace_program(finding, played, profile))
+        scripts = scripts._replace(program=program)
+        with suppress(NoVectorError):
+            script = None if trace.needs_cluster(played) else convert_to_vector(played, profile, checked={finding.lane})
+    if script is None:
+        return scripts
     wire = _render_script_or_empty(lambda: render_wire_transcript(script, profile))
-    return Scripts(
-        vector=format_vector(script),
-        wire=wire,
-        program=_render_script_or_empty(lambda: render_nats_py_program(script, finding)),
-    )
+    return scripts._replace(vector=format_vector(script), wire=wire)
 
 
 def format_vector(script: Object) -> str:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from refjs.conform.matching import Json
 from refjs.conform.reports.contrast import operation_name_of_step
-from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
+from refjs.conform.traces.trace import MARK, Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
 
 _OWNERS: Final = {
     "STREAM.CREATE": "stream",
@@ -58,6 +58,8 @@ def _settings_of_step(step: Step) -> Iterator[Setting]:
             if step.kill:
                 yield Setting("kill")
             yield from map(Setting, step.setup.used_setting_kinds() if step.setup else ())
+        case Operate() | Disrupt():
+            yield Setting(operation_name_of_step(step))
         case Subscribe() if step.queue:
             yield Setting("queue group")
         case _:

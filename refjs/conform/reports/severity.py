@@ -19,7 +19,8 @@ from refjs.conform.reports.contrast import (
     leading_error_code,
     operation_name_of_step,
 )
-from refjs.conform.traces.trace import Restart
+from refjs.conform.reports.harm import Harm, classify_harm
+from refjs.conform.traces.trace import Disrupt, Operate, Restart
 from refjs.conform.vector import Expect, Pub, Vector
 
 MEANINGS: Final = {
@@ -98,8 +99,11 @@ def _find_payloads_not_to_deliver(vector: Vector) -> set[str]:
 
 def _is_data_loss(failure: Deviation, contrast: Contrast, request: str) -> bool:
     expected, actual = contrast.expected, contrast.actual
+    restarted = any(isinstance(step, Restart | Operate | Disrupt) for step in failure.earlier)
+    if restarted and classify_harm(failure) in {Harm.LOST, Harm.KEPT, Harm.DUPLICATE}:  # Any request can show these.
+        return True
     if contrast.kind is Kind.REFUSED:
-        code, restarted = leading_error_code(str(actual)), any(isinstance(step, Restart) for step in failure.earlier)
+        code = leading_error_code(str(actual))
         return (code in _MESSAGE_NOT_FOUND and request in _GETS) or (code in _NOT_FOUND and restarted)
     field = contrast.members[0] if contrast.members else ""
     if type(expected) is int and type(actual) is int and field != "size":

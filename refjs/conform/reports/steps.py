@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final, assert_never
@@ -24,6 +25,9 @@ from refjs.conform.traces.trace import (
     Confirm,
     Connect,
     Disconnect,
+    Disrupt,
+    FormCluster,
+    Operate,
     Request,
     Restart,
     Send,
@@ -32,6 +36,7 @@ from refjs.conform.traces.trace import (
     Trace,
     Unsubscribe,
     Upload,
+    describe_cluster_step,
 )
 
 _TOKEN: Final = re.compile(r"(?:(?<![\w-])|(?<=\\[nt]))(?:%|\{\{u\}\})(?![\w{-])")
@@ -114,8 +119,8 @@ def step_noun_phrase(step: Step | None) -> str:
             return "a kill and restart" if step.kill else "a restart"
         case Connect() | Send():
             return "a connection" if isinstance(step, Connect) else f"the input `{format_truncated(step.text, _SHOWN)}`"
-        case Upload():
-            return "the upload of a backup"
+        case Upload() | Operate() | Disrupt():
+            return "the upload of a backup" if isinstance(step, Upload) else f'the step "{describe_cluster_step(step)}"'
         case _:
             return "a subscriber"
 
@@ -134,21 +139,23 @@ def _describe_setting(setting: Setting) -> str:
     return f"{setting.owner} {setting.name} {_format_value(setting.name, value)}"
 
 
-def _describe_headers_and_fields(step: Request, most: int) -> str:
-    parts = [f"{name}: {format_truncated(value, _SHOWN)}" for name, value in step.headers.items()]
+def _describe_headers_and_fields(step: Request, most: int | None = None) -> str:
+    """List a request's headers and fields. Without ``most``, nothing is left out, so that a reader can repeat it."""
+    size = _SHOWN if most else sys.maxsize
+    parts = [f"{name}: {format_truncated(value, size)}" for name, value in step.headers.items()]
     if operation_name_of_step(step) != "publish":
-        parts += [f"{name} {_format_value(name, value)}" for name, value in non_default_request_fields(step.json)]
-        parts += [f"the body {describe_value(step.text)}"] if step.text else []
-    return f" with {', '.join(parts[:most])}{', ...' if len(parts) > most else ''}" if parts else ""
+        parts += [f"{name} {_format_value(name, value, size)}" for name, value in non_default_request_fields(step.json)]
+        parts += [f"the body `{format_truncated(step.text, size)}`"] if step.text else []
+    return f" with {', '.join(parts[:most])}{', ...' if most and parts[most:] else ''}" if parts else ""
 
 
-def _format_value(name: str, value: Json) -> str:
+def _format_value(name: str, value: Json, size: int = _SHOWN) -> str:
     if type(value) is int and value > 0 and name.endswith(_DURATIONS):
         exact = (f"{value // size} {unit}" for unit, size in _UNITS if value % size == 0)
         return next(exact, f"{value} ns")
     if isinstance(value, str) and (moment := MOMENT.fullmatch(value)):
         return f"{_format_value('age', int(moment[1]) * 10**6)} after the start"
-    return format_truncated(value, _SHOWN) if value != "" else '""'
+    return format_truncated(value, size) if value != "" else '""'
 
 
 def describe_steps_to_failure(failure: Deviation) -> list[str]:
@@ -190,8 +197,8 @@ def _describe_step(step: Step) -> str:
         case Ack():
             which = f"delivery {step.nth + 1}" if step.consumer and step.nth >= 0 else "a delivery"
             return f"reply {describe_value(step.text or '+ACK')} to {which}"
-        case Confirm():
-            return "reply to the flow control request"
+        case Confirm() | FormCluster() | Operate() | Disrupt():
+            return "reply to the flow control request" if isinstance(step, Confirm) else describe_cluster_step(step)
         case Restart():
             action = "kill the server and start it again" if step.kill else "restart the server"
             return (
@@ -224,11 +231,11 @@ def _describe_request(step: Request) -> str:
         what = f"{len(step.text) * step.repeat:,} bytes" if step.repeat > 1 else what
         what += f" {step.copies:,} times in one write" if step.copies > 1 else ""
         reply = f", with the reply subject {step.lane}" if step.lane.endswith("$FI") else ""
-        return f"publish {what} to {step.subject}{_describe_headers_and_fields(step, 2 * _FEW)}{reply}"
+        return f"publish {what} to {step.subject}{_describe_headers_and_fields(step)}{reply}"
     names = [*step.subject.removeprefix(f"$JS.API.{asked}.").split("."), "without a name"]
     action = _ACTIONS[asked].format(*names) if asked in _ACTIONS else f"request {step.subject}"
     storage = " in memory" if isinstance(step.json, dict) and step.json.get("storage") == "memory" else ""
-    return f"{action}{storage}{_describe_headers_and_fields(step, 2 * _FEW)}"
+    return f"{action}{storage}{_describe_headers_and_fields(step)}"
 
 
 def _describe_vector_steps(steps: Sequence[vector.Step]) -> Iterator[str]:

@@ -28,7 +28,7 @@ from refjs.conform.reports.contrast import (
 from refjs.conform.reports.situation import describe_last_action, relies_on_default_echo
 from refjs.conform.reports.steps import capitalise_first_letter, describe_value, plain, step_noun_phrase
 from refjs.conform.traces.compare import json_body_of
-from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe
+from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
 
 _CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
 _PULL: Final = "CONSUMER.MSG.NEXT"
@@ -53,10 +53,29 @@ _LAYOUTS: Final = {
     Imitation.STATUS_DESCRIPTION: "Status messages have the right code but another description than in nats-server",
 }
 _SECOND: Final = 1000
+_ON_CONTROL: Final = {
+    "have been": "was",
+    "only have been": "was only",
+    "have the": "has the",
+    "have no": "has no",
+    "have ": "",
+}
+"""Turns what a server should have done into what the control did. The first match applies."""
 
 
 def describe_failure(failure: Deviation) -> str:
-    """Describe what the server did and what it should have done."""
+    """Describe what the server did, and what it should have done or what the control did."""
+    text = _describe_comparison(failure)
+    if failure.is_fix:
+        return re.sub(r"\b([Tt]he) server\b", r"\1 control", text)
+    if not failure.expects_control:
+        return text
+    for should, did in _ON_CONTROL.items():
+        text = text.replace(f". It should {should}", f". On the control, it {did}")
+    return text
+
+
+def _describe_comparison(failure: Deviation) -> str:
     if failure.missing:
         return f"The server does not support {failure.title}."
     if failure.operations is not None:
@@ -69,6 +88,9 @@ def describe_failure(failure: Deviation) -> str:
             f"{describe_value(failure.expected)}."
         )
     step, contrast = failing_step(failure), classify_deviation(failure)
+    if isinstance(step, Operate | Disrupt):
+        outcome = f"ended with `{str(failure.came).rstrip('.')}`. It should have ended with `{failure.expected}`."
+        return plain(capitalise_first_letter(f"{step_noun_phrase(step)} {outcome}"))
     if failure.imitation is Imitation.JSON_LAYOUT or contrast.kind is Kind.ORDER:
         return f"The response to {step_noun_phrase(step)} has other JSON spacing or field order than in nats-server."
     text = (
@@ -136,7 +158,9 @@ def _describe_last_state_change(failure: Deviation, step: Step | None) -> str:
     # A pull request waits, so the steps that follow it matter too.
     before = [each for each in failure.earlier if each.at < step.at or (each is not step and not is_read_only(step))]
     before = [
-        each for each in before if isinstance(each, Request | Ack | Restart) and operation_name_of_step(each) != _PULL
+        each
+        for each in before
+        if isinstance(each, Request | Ack | Restart | Operate | Disrupt) and operation_name_of_step(each) != _PULL
     ]
     changes = [each for each in before if not is_read_only(each) and not _is_plain_publish(each)]
     return step_noun_phrase(changes[-1]) if changes and operation_name_of_step(changes[-1]) not in _CREATES else ""

@@ -14,6 +14,7 @@ from refjs.conform.levels import level_of_deviation
 from refjs.conform.matching import Json
 from refjs.conform.report import format_count_with_noun, truncate_rule_text
 from refjs.conform.reports import rules
+from refjs.conform.reports.harm import describe_finding, describe_harm
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.severity import MEANINGS
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure, plain
@@ -32,7 +33,7 @@ _LONGEST: Final = 300
 def print_finding_line(console: Console, finding: Deviation) -> None:
     """Print a finding in one line."""
     console.print(
-        Text.assemble(escape_control_chars(describe_failure(finding)), " ", (escape_control_chars(finding.id), "dim")),
+        Text.assemble(escape_control_chars(describe_finding(finding)), " ", (escape_control_chars(finding.id), "dim")),
         soft_wrap=True,
     )
 
@@ -58,22 +59,29 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         for finding in judged.tolerated if verbose else ():
             print_finding_line(console, finding)
     if judged.fixes:
-        fixes = "1 probable fix" if len(judged.fixes) == 1 else f"{len(judged.fixes):,} probable fixes"
-        _print_line(console, f"{fixes}, in which refjs agrees with the candidate against the control:")
-        _print_finding_list(console, judged.fixes, len(judged.fixes) if verbose else _IN_BRIEF)
+        _print_fixes(console, judged.fixes, verbose=verbose)
     if judged.known:
         hint = ":" if verbose else " (--verbose lists them)."
         _print_line(
-            console, f"The traces showed {format_count_with_noun(len(judged.known), 'known bug')} of nats-server{hint}"
+            console,
+            f"The traces showed {format_count_with_noun(len(judged.known), 'known difference')} from refjs{hint}",
         )
         for finding in judged.known if verbose else ():
             _print_line(console, finding.known)
     if judged.new or judged.excused:
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
-        first = f" Fix this one first: {describe_failure(judged.new[0])}" if len(judged.new) > 1 else ""
+        first = f" Fix this one first: {describe_harm(judged.new[0])}" if len(judged.new) > 1 else ""
         _print_line(console, f"{format_count_with_noun(len(judged.new), 'deviation')}{excused}.{first}")
     for text in judged.untried:
         _print_line(console, text, "dim")
+
+
+def _print_fixes(console: Console, fixes: Sequence[Deviation], *, verbose: bool) -> None:
+    count = "1 probable fix" if len(fixes) == 1 else f"{len(fixes):,} probable fixes"
+    _print_line(console, f"{count}, in which refjs agrees with the candidate against the control:")
+    for finding in fixes if verbose else ():
+        _print_finding_details(console, finding, verbose=True)
+    _print_finding_list(console, [] if verbose else fixes, _IN_BRIEF)
 
 
 def _print_line(console: Console, text: str, style: str = "") -> None:
@@ -92,37 +100,47 @@ def _print_finding_list(console: Console, findings: Sequence[Deviation], most: i
 def _print_finding_details(console: Console, finding: Deviation, *, verbose: bool) -> int:
     """Print a finding with its details, and return the number of lines."""
     labels = f" ({level_of_deviation(finding).value}; {MEANINGS[finding.severity]})"
-    heading = Text.assemble(("DEVIATION ", "bold red"), (escape_control_chars(finding.id), "bold"), labels)
+    tag = ("PROBABLE FIX ", "bold green") if finding.is_fix else ("DEVIATION ", "bold red")
+    heading = Text.assemble(tag, (escape_control_chars(finding.id), "bold"), labels)
     console.print(heading, soft_wrap=True)
-    _print_line(console, describe_failure(finding), "bold")
+    for text, style in zip(
+        dict.fromkeys((describe_harm(finding), describe_failure(finding))), ("bold", ""), strict=False
+    ):
+        _print_line(console, text, style)
     lines = [
         f"  {'' if number else label:9} {line}"
-        for label, values in _format_details(finding, verbose=verbose)
+        for label, values in list_details(finding, verbose=verbose)
         for number, line in enumerate(values)
     ]
     console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
-    return len(lines) + 2
+    return len(lines) + 3
 
 
-def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
+def list_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
+    """Yield the label and the lines of each detail of a finding. Only ``verbose`` shows long values in full."""
+    yield "known", [finding.known] if finding.known else []
+    yield "baseline", [] if finding.excused is None else [finding.excused]
     for rule in finding.rules[:1]:
         guess = " (found by keyword search)" if finding.guessed else ""
         text = rules.rule_text(rule)
         yield "rule", [f"{rule}{guess}: {text if verbose else truncate_rule_text(text)}"]
-    if finding.vector:
-        yield "vector", [f"{finding.vector} {'' if finding.missing else failed_test_title(finding)}".rstrip()]
+    if finding.vector or finding.title:
+        title = "" if finding.missing else failed_test_title(finding)
+        yield "vector" if finding.vector else "case", [f"{finding.vector} {title}".strip()]
     steps = [f"{number}. {step}" for number, step in enumerate(describe_steps_to_failure(finding), 1)]
     yield "steps", steps if verbose or len(steps) <= _STEPS else [*steps[:2], "...", *steps[3 - _STEPS :]]
     if settings := describe_shared_settings(finding):
-        yield "settings", [truncate_rule_text(settings)]
+        yield "settings", [settings if verbose else truncate_rule_text(settings)]
     if finding.fatal:
         yield "log", finding.log.expandtabs(4).splitlines()[: None if verbose else _LOG_LINES] or [str(finding.came)]
     elif not finding.missing:
         yield "at", [f"{finding.lane} {finding.place}".rstrip()] if finding.vector else []
-        yield "expected", [_format_value(finding.expected)]
-        yield "got", [_format_value(finding.came)]
+        right, wrong = ("control", "candidate") if finding.expects_control else ("expected", "got")
+        right, wrong = ("candidate", "control") if finding.is_fix else (right, wrong)
+        yield right, [_format_value(finding.expected, verbose=verbose)]
+        yield wrong, [_format_value(finding.came, verbose=verbose)]
     if finding.counts is not None:
-        yield "control", [finding.counts.describe()]
+        yield "plays", [finding.describe_plays()]
     if finding.other_differing_paths:
         yield "also", [truncate_rule_text(", ".join(finding.other_differing_paths))]
     if finding.explains > 1:
@@ -131,6 +149,6 @@ def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str,
         yield "explains", [f"{finding.explains:,} failed tests{excused}"]
 
 
-def _format_value(value: Json) -> str:
+def _format_value(value: Json, *, verbose: bool) -> str:
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    return plain(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...")
+    return plain(text if verbose or len(text) <= _LONGEST else f"{text[:_LONGEST]}...")
