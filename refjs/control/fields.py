@@ -11,8 +11,9 @@ from difflib import get_close_matches
 from typing import Any, Final, TypeAlias, final
 
 from refjs.core.subject.grammar import is_valid_pattern
-from refjs.core.types.time_text import TimeTextError, parse_duration, parse_time
+from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import Nanos
+from refjs.support.durations import parse_duration_with_days
 
 Json: TypeAlias = dict[str, Any]
 """A JSON object: a request, a reply or a schema."""
@@ -22,8 +23,6 @@ _LISTED_MAX: Final = 20
 _TEXT_MAX: Final = 4096
 _CONFIG_MAX: Final = 1 << 18
 _NUMBER_MAX: Final = (1 << 63) - 1
-_DAYS: Final = re.compile(r"([+-]?)([0-9]{1,6})d(.*)", re.DOTALL)
-_DAY: Final = 86_400 * 10**9
 
 
 class ControlError(Exception):
@@ -111,26 +110,19 @@ class Moment:
         return now + self.value if self.is_relative else self.value
 
 
-def parse_signed_duration(value: object) -> Nanos | None:
-    """Parse a duration in Go's format, extended by a leading number of days."""
-    if not isinstance(value, str) or len(value) > _SHOWN_MAX:
-        return None
-    days = _DAYS.fullmatch(value)
-    if days is None:
-        return parse_duration(value)
-    rest = None if days[3].startswith(("+", "-")) else parse_duration(days[3] or "0")
-    return None if rest is None else (int(days[2]) * _DAY + rest) * (-1 if days[1] == "-" else 1)
+def _parse_signed_duration(value: object) -> Nanos | None:
+    return parse_duration_with_days(value) if isinstance(value, str) and len(value) <= _SHOWN_MAX else None
 
 
 def _parse_nonnegative_duration(value: object) -> Nanos | None:
-    parsed = parse_signed_duration(value)
+    parsed = _parse_signed_duration(value)
     return None if parsed is None or parsed < 0 else parsed
 
 
 def _parse_time_or_offset(value: object) -> Moment | None:
     if not isinstance(value, str) or len(value) > _SHOWN_MAX:
         return None
-    offset = parse_signed_duration(value)
+    offset = _parse_signed_duration(value)
     try:
         return Moment(parse_time(value), is_relative=False) if offset is None else Moment(offset, is_relative=True)
     except TimeTextError:

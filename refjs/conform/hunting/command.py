@@ -25,8 +25,8 @@ from refjs.conform.reports.output import (
 )
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
-from refjs.control.fields import parse_signed_duration
 from refjs.core.types.units import HOUR, SECOND
+from refjs.support.durations import parse_duration_with_days
 from refjs.support.terminal import Progress
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 def parse_duration_seconds(text: str) -> float:
     """Convert a duration such as ``90s``, ``1h30m`` or ``7d`` to seconds. Raise ``ValueError`` if it is invalid."""
-    duration = parse_signed_duration(text)
+    duration = parse_duration_with_days(text)
     if duration is None or duration < 0:
         raise ValueError(text)
     return duration / SECOND
