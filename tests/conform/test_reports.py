@@ -22,7 +22,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need
-from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped
+from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped, Untried
 from refjs.conform.inprocess import EPOCH, BrokerLink, new_broker
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError
 from refjs.conform.interpreter import VectorRun
@@ -233,7 +233,7 @@ def test_failure_to_start_is_not_reported_as_a_crash() -> None:
 
 
 def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the running traces are lost."""
+    """Only the running traces are lost. The scheduler of this test never asks for the generated cases."""
     turns: list[None] = []
 
     def run(*_: object) -> None:
@@ -245,7 +245,7 @@ def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.Mo
     monkeypatch.setattr("refjs.conform.hunting.search.build_generated_cases", lambda *_: ())
     sent: list[Message] = []
     Searcher(Search(Need.RESTARTS, "nats://127.0.0.1:1", "", DEFAULT.release, 1, 60.0), sent.append).run()
-    assert ([type(each) for each in sent], len(turns)) == ([InternalError, Done], 2)
+    assert ([type(each) for each in sent], len(turns)) == ([InternalError, Untried, Done], 2)
     assert str(sent[0]) == "refjs had an internal error while searching with restarts (KeyError: '9')."
 
 

@@ -15,6 +15,7 @@ from refjs.conform.hunting.scheduler import SLOWER, Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import restart_or_timing_requirement
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces import trace
+from refjs.conform.traces.run import Finding
 from tests.released_server import release_of
 from tests.search.bug_yield import start_command
 
@@ -40,11 +41,14 @@ def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, r
         target = Target(server.target, strict=False, factors=RESTARTING if restarts else STRETCHED).with_owned_server(
             server
         )
-        findings = check(target, traces)
+        findings: dict[int, Finding] = {}
         # A difference counts only if all four runs show it, and a step can be late while all traces are running.
-        findings |= check(target, {name: each for name, each in traces.items() if name not in findings})
-    wrong = (index for index in traces if index not in findings or not find_known_difference(findings[index]))
-    assert {KNOWN[index].id: findings[index].mismatch if index in findings else None for index in wrong} == {}
+        for _ in range(2):
+            findings |= check(target, traces)
+            traces = {
+                at: each for at, each in traces.items() if at not in findings or not find_known_difference(findings[at])
+            }
+    assert {KNOWN[at].id: findings[at].mismatch if at in findings else None for at in traces} == {}
 
 
 @pytest.mark.slow

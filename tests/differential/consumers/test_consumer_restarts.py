@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Final
 
@@ -10,14 +11,24 @@ import pytest
 from refjs.cli.main import main
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
+from refjs.conform.hunting.symptoms import difference_signature
 from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.matching import Json
+from refjs.conform.traces import trace
+from refjs.conform.traces.compare import Mismatch
+from refjs.conform.traces.run import Finding
 from refjs.core.types.units import MILLISECOND
 from refjs.testing.peer import RealServer
 from tests.support.restart_masks import mask_restart_bugs
 from tests.support.stream_scenario import Scenario
 
 _ADVISORIES: Final = "$JS.EVENT.ADVISORY.CONSUMER.*.%S.*"
+_KNOWN: Final = {
+    6: ("publish", ".json", "without ['duplicate'], with []"),  # A restart forgets the ID of a removed message.
+    8: ("STREAM.INFO", ".json.state.last_ts", "str instead of str"),  # After a kill, an empty stream has a time.
+    17: ("subscribe", "", "dict instead of nothing"),  # A removed message gets a further advisory.
+}
+"""The differences that nats-server shows in the random traces of seed 1, by trace number."""
 
 
 def _ms(time: int) -> int:
@@ -117,11 +128,18 @@ def test_consumer_state_after_a_restart_matches_nats_server(nats_server_binary: 
 @pytest.mark.peer
 @pytest.mark.req("CON-POS-012", "STR-SEQ-004")
 @pytest.mark.slow
-def test_random_traces_with_restarts_show_no_difference(nats_server_binary: Path, tmp_path: Path) -> None:
-    """The command restarts the server itself, and finds no difference."""
+def test_random_traces_with_restarts_show_only_the_known_differences(nats_server_binary: Path, tmp_path: Path) -> None:
+    """The command restarts the server itself, and finds no other difference."""
     with RealServer(binary=nats_server_binary) as server:
         url = server.url  # The port is free again after this block.
     command = f"{nats_server_binary} -js -sd {tmp_path} -p {server.port}"
     words = ["conform", "trace", "--consumers", "20", "--seed", "1", "--restarts", command, "--against", url]
+    summary = tmp_path / "summary.json"
     with mask_restart_bugs():
-        assert main(words) == 0
+        code = main([*words, "--no-shrink", "--json", str(summary)])
+    result = json.loads(summary.read_text())
+    assert (code, set(result["different"]) - _KNOWN.keys()) == (int(bool(result["different"])), set())
+    found = (
+        Finding(trace.decode(json.dumps(each.pop("trace"))), Mismatch(**each), {}, {}) for each in result["differences"]
+    )
+    assert set(map(difference_signature, found)) == {_KNOWN[number] for number in result["different"]}
