@@ -19,8 +19,12 @@ from sim.mutants.patch import load_patch_mutants
 from tests.support.released_refjs import check_out
 from tests.tools.tidy import ROOT
 
-_DELETED: Final = ["refjs.replica.lost_updates"]
-"""The internal modules that have been deleted. No release documented them or exported one of their names."""
+_DELETED: Final = [
+    "refjs.conform.reports.as_client_program",
+    "refjs.conform.traces.recovery",
+    "refjs.replica.lost_updates",
+]
+"""The internal modules that have been deleted. No release documented them as API or exported one of their names."""
 _WRITE_PICKLE: Final = """
 import pickle, sys
 from refjs.raft import RaftConfig
@@ -40,7 +44,7 @@ def test_every_module_of_the_last_release_is_found(released: Path) -> None:
     files = [path.relative_to(released).with_suffix("") for path in released.rglob("*.py")]
     names = [".".join(path.parts).removesuffix(".__init__") for path in files]
     assert "refjs.stream.stream" in names
-    assert [name for name in names if find_spec(name) is None] == _DELETED
+    assert sorted(name for name in names if find_spec(name) is None) == _DELETED
 
 
 @pytest.mark.needs("git")
