@@ -15,10 +15,14 @@ from refjs.conform.traces.trace import (
     ARCHIVE,
     MARK,
     PERCENT,
+    SETTLED,
     Ack,
     Confirm,
     Connect,
     Disconnect,
+    Disrupt,
+    FormCluster,
+    Operate,
     Request,
     Restart,
     Send,
@@ -105,8 +109,6 @@ class Recording:
     """
     release: str = ""
     """The version that the server reported in INFO. The same version string also appears in stream metadata."""
-    nats_release: str = ""
-    """The same version if INFO also named a Go version, as that of nats-server does."""
     names: dict[str, str] = field(default_factory=dict)
     lanes: dict[str, list[Heard]] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
@@ -124,6 +126,8 @@ class Recording:
     """For each server restart, its scheduled time and the number of ms by which it delayed all later steps."""
     has_accounts: bool = False
     """Whether the trace has accounts of its own, so that their usage does not depend on other traces."""
+    is_clustered: bool = False
+    """Whether the trace is one for a cluster, even if a standalone server has played it."""
     needs_login: bool = False
     """Whether the server's latest INFO asked for a login."""
 
@@ -294,7 +298,10 @@ class Player:
                 return self._expand_placeholders_to_bytes(step.text)
             case Upload():
                 return self._encode_restore_upload(step)
-            case Connect() | Disconnect():
+            case Connect() | Disconnect() | FormCluster() | Operate() | Disrupt():
+                self.recording.is_clustered |= isinstance(step, FormCluster)
+                if isinstance(step, Operate | Disrupt):  # The caller performs the step if there is a real cluster.
+                    self.record_outcome(step.lane, SETTLED)
                 return b""
             case Ack():
                 return self._encode_ack(step)
@@ -304,6 +311,11 @@ class Player:
                 raise AssertionError("a restart must be performed by the player group")
             case _:
                 assert_never(step)
+
+    def record_outcome(self, lane: str, text: str) -> None:
+        """Record ``text`` as the only message of a step that operates a cluster."""
+        message = MsgReceived(b"_INBOX.", b"", b"", 0, encode_utf8_lossless(text))
+        self.recording.lanes[lane] = [Heard(max(self._acted - self._start, 0), message)]
 
     def repeat_last_request(self) -> bytes:
         """Discard the response to the last request, and return the bytes that repeat the request."""
@@ -502,8 +514,6 @@ class Player:
                     info = json.loads(event.json)
                     self.recording.server_names[str(info.get("server_name"))] = None
                     self.recording.release = str(info.get("version", ""))
-                    is_written_in_go = str(info.get("go")).startswith("go1.")
-                    self.recording.nats_release = self.recording.release if is_written_in_go else ""
                     self.recording.needs_login = bool(info.get("auth_required"))
                 case _:
                     self._record_connection_event(connection, "+OK", now)
