@@ -15,10 +15,14 @@ from refjs.conform.traces.trace import (
     ARCHIVE,
     MARK,
     PERCENT,
+    SETTLED,
     Ack,
     Confirm,
     Connect,
     Disconnect,
+    Disrupt,
+    FormCluster,
+    Operate,
     Request,
     Restart,
     Send,
@@ -124,6 +128,8 @@ class Recording:
     """For each server restart, its scheduled time and the number of ms by which it delayed all later steps."""
     has_accounts: bool = False
     """Whether the trace has accounts of its own, so that their usage does not depend on other traces."""
+    is_clustered: bool = False
+    """Whether the trace is one for a cluster, even if a standalone server has played it."""
     needs_login: bool = False
     """Whether the server's latest INFO asked for a login."""
 
@@ -294,7 +300,10 @@ class Player:
                 return self._expand_placeholders_to_bytes(step.text)
             case Upload():
                 return self._encode_restore_upload(step)
-            case Connect() | Disconnect():
+            case Connect() | Disconnect() | FormCluster() | Operate() | Disrupt():
+                self.recording.is_clustered |= isinstance(step, FormCluster)
+                if isinstance(step, Operate | Disrupt):  # The caller performs the step if there is a real cluster.
+                    self.record_outcome(step.lane, SETTLED)
                 return b""
             case Ack():
                 return self._encode_ack(step)
@@ -304,6 +313,11 @@ class Player:
                 raise AssertionError("a restart must be performed by the player group")
             case _:
                 assert_never(step)
+
+    def record_outcome(self, lane: str, text: str) -> None:
+        """Record ``text`` as the only message of a step that operates a cluster."""
+        message = MsgReceived(b"_INBOX.", b"", b"", 0, encode_utf8_lossless(text))
+        self.recording.lanes[lane] = [Heard(max(self._acted - self._start, 0), message)]
 
     def repeat_last_request(self) -> bytes:
         """Discard the response to the last request, and return the bytes that repeat the request."""

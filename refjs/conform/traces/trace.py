@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Final, TypeAlias, final
+from typing import Annotated, Final, Literal, TypeAlias, final
 
 import msgspec
 
@@ -40,6 +40,11 @@ settled.
 
 ARCHIVE: Final = "archive"
 """The name prefix that marks a subscription to a backup. The format differs, so only the end is compared."""
+
+SERVERS: Final = ("n1", "n2", "n3")
+"""The servers of a trace's cluster. The clients connect to the first one, which no step disrupts."""
+SETTLED: Final = "settled"
+"""The text that the lane of an ``Operate`` or a ``Disrupt`` step records if the cluster has done what it should."""
 
 _BYTES_MAX: Final = 64 << 20
 """The largest number of payload bytes that one step may send."""
@@ -178,7 +183,65 @@ class Upload(_Step, frozen=True, kw_only=True, tag="upload"):
     restore: str
 
 
-Step: TypeAlias = Request | Subscribe | Unsubscribe | Ack | Confirm | Restart | Connect | Disconnect | Send | Upload
+@final
+class FormCluster(_Step, frozen=True, kw_only=True, tag="cluster"):
+    """The first step of a trace that needs a cluster of ``SERVERS``. It records nothing, so ``lane`` is empty.
+
+    Such a trace expects the replies that a standalone server sends if no request has ``num_replicas``.
+    """
+
+    lane: str = ""
+
+
+@final
+class Operate(_Step, frozen=True, kw_only=True, tag="operate"):
+    """A step in which an operator changes the leader or the servers of one stream, and waits until that is complete.
+
+    - ``lead`` sends step-downs until ``server`` leads the stream, or its consumer ``consumer``. The leader changes at
+      least once. If ``server`` has no running replica, any other server may take over.
+    - ``scale`` updates the stream's ``num_replicas`` to ``replicas``.
+    - ``remove peer`` sends STREAM.PEER.REMOVE, and ``move`` sends ACCOUNT.STREAM.MOVE as the system account. For those
+      two, ``server`` is ``leader`` or ``follower``.
+
+    ``lane`` records ``SETTLED``, or a sentence that says what went wrong. Nothing happens if the stream or the consumer
+    does not exist.
+    """
+
+    lane: str
+    action: Literal["lead", "scale", "remove peer", "move"]
+    stream: str
+    consumer: str = ""
+    server: str = ""
+    replicas: Annotated[int, msgspec.Meta(ge=1, le=len(SERVERS))] = len(SERVERS)
+
+
+@final
+class Disrupt(_Step, frozen=True, kw_only=True, tag="disrupt"):
+    """A step that affects a whole server of the cluster, and waits until all streams and consumers have a leader.
+
+    ``stop``, ``kill`` and ``lame duck`` take ``server`` down, until ``start`` or ``start empty`` brings it back with or
+    without its store. ``pause`` suspends it for ten seconds. ``lead`` makes it the meta leader. ``lane`` records
+    ``SETTLED``, or a sentence that says what went wrong.
+    """
+
+    lane: str
+    fault: Literal["stop", "kill", "lame duck", "pause", "start", "start empty", "lead"]
+    server: Literal["n2", "n3"]
+
+
+ClusterStep: TypeAlias = FormCluster | Operate | Disrupt
+Step: TypeAlias = (
+    Request | Subscribe | Unsubscribe | Ack | Confirm | Restart | Connect | Disconnect | Send | Upload | ClusterStep
+)
+_CLUSTER_PHRASES: Final = {
+    "stop": "stop {}",
+    "kill": "kill {}",
+    "lame duck": "shut down {} in lame duck mode",
+    "pause": "suspend {} for ten seconds",
+    "start": "start {} again",
+    "start empty": "start {} again with an empty store",
+    "lead": "make {} the meta leader",
+}
 
 
 @final
@@ -198,6 +261,27 @@ def has_restarts(trace: Trace) -> bool:
     return any(isinstance(step, Restart) for step in trace.steps)
 
 
+def needs_cluster(trace: Trace) -> bool:
+    """Return whether ``trace`` runs on a cluster."""
+    return bool(trace.steps) and isinstance(trace.steps[0], FormCluster)
+
+
+def describe_cluster_step(step: ClusterStep) -> str:
+    """Return an imperative phrase for a step, such as ``make n2 the leader of stream S``."""
+    if isinstance(step, FormCluster):
+        return f"start a cluster of the servers {', '.join(SERVERS)}, and connect to {SERVERS[0]}"
+    if isinstance(step, Disrupt):
+        return _CLUSTER_PHRASES[step.fault].format(step.server)
+    stream = f"stream {step.stream.replace(MARK, '')}"
+    group = f"consumer {step.consumer} of {stream}" if step.consumer else stream
+    return {
+        "lead": f"make {step.server} the leader of {group}",
+        "scale": f"scale {stream} to R{step.replicas}",
+        "remove peer": f"remove the {step.server} of {stream} from its peers",
+        "move": f"move {stream} off the server of its {step.server}",
+    }[step.action]
+
+
 def setups_of(trace: Trace) -> list[Setup]:
     """Return the set-ups that ``trace`` gives the server, in order."""
     return [step.setup for step in trace.steps if isinstance(step, Restart) and step.setup is not None]
@@ -205,7 +289,7 @@ def setups_of(trace: Trace) -> list[Setup]:
 
 def is_server_config_step(step: Step) -> bool:
     """Return whether ``step`` changes the server's settings."""
-    return isinstance(step, Restart) and step.setup is not None
+    return isinstance(step, FormCluster) or (isinstance(step, Restart) and step.setup is not None)
 
 
 def restarts_of(trace: Trace) -> tuple[Restart, ...]:
@@ -235,6 +319,8 @@ def decode(data: bytes | str, name: str = "the trace") -> Trace:
             others = [account.name for account in step.setup.accounts[1:]]
         elif step.account and step.account not in others:
             raise TraceError(f"{name} is not a valid trace: no set-up has {step.account!r} as a further account.")
+        if isinstance(step, ClusterStep) and (not needs_cluster(trace) or has_restarts(trace)):
+            raise TraceError(f"{name} is not a valid trace: it must begin with a cluster step, and have no restart.")
         if isinstance(step, Connect | Disconnect | Send) and not step.client:
             raise TraceError(f"{name} is not a valid trace: the step at {step.at} ms must name a client.")
         if isinstance(step, Request) and (len(step.subject) + len(step.text) * step.repeat) * step.copies > _BYTES_MAX:
