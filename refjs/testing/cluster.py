@@ -6,10 +6,12 @@ store directory.
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Self, final
 
+from refjs.support.processes.cluster_wiring import ClusterWiring
 from refjs.support.processes.ports import free_ports as free_ports  # noqa: PLC0414 - public under this name too
 from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.testing.route_proxy import RouteProxy
@@ -34,18 +36,18 @@ class ClusterProcesses:
     ) -> None:
         self._stack = ExitStack()
         names = [f"n{index + 1}" for index in range(size)]
-        ports = free_ports(2 * size)
-        route_ports = dict(zip(names, ports[size:], strict=True))
-        self.proxy = RouteProxy(route_ports) if proxied else None
-        known = route_ports if self.proxy is None else self.proxy.ports
-        self.routes = ",".join(f"nats://127.0.0.1:{port}" for port in known.values())
+        wiring = ClusterWiring("test")
+        self._stack.callback(weakref.finalize(self, wiring.close))
+        self.proxy = RouteProxy({name: wiring.get_port(name) for name in names}) if proxied else None
+        wiring.proxy_ports = {} if self.proxy is None else self.proxy.ports
+        self.routes = ",".join(wiring.list_routes(names))
         """The comma-separated route URLs, which an additional server can use to join the cluster."""
         self.servers: dict[str, ServerProcess] = {}
-        for name, port in zip(names, ports[:size], strict=True):
-            flags = ["--server_name", name, "--cluster_name", "test", "--routes", self.routes, *args]
-            flags += ["--cluster", f"nats://127.0.0.1:{route_ports[name]}"]
-            flags += ["--cluster_advertise", f"127.0.0.1:{known[name]}"]
-            self.servers[name] = kind(*flags, port=port, jetstream=jetstream, config=config)
+        for name in names:
+            flags = ["--server_name", name, "--cluster_name", wiring.name, "--routes", self.routes, *args]
+            flags += ["--cluster", f"nats://{wiring.get_address(name)}"]
+            flags += ["--cluster_advertise", wiring.get_advertised_address(name)]
+            self.servers[name] = kind(*flags, port=wiring.get_port(name, "clients"), jetstream=jetstream, config=config)
 
     def __enter__(self) -> Self:
         try:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
@@ -124,16 +124,8 @@ def render_server_config(
     if settings.tags:
         config["server_tags"] = settings.tags
     if proxy_ports:
-        config["cluster"] = tuning.blocks.get("cluster", {}) | {
-            "name": "test",
-            "listen": f"{LOOPBACK}:{host.ports.route}",
-            "advertise": f"{LOOPBACK}:{proxy_ports[host.name]}",
-            "routes": _format_urls(list(proxy_ports.values())),
-        }
+        host.wiring.proxy_ports.update(proxy_ports)
+        config["cluster"] = tuning.blocks.get("cluster", {}) | host.wiring.build_cluster_block(host.name, proxy_ports)
     if accounts:
         config["accounts"] = {"$SYS": {"users": [{"user": OPERATOR.name, "password": OPERATOR.password}]}}
     return json.dumps(config, indent=2, ensure_ascii=False) + "\n"
-
-
-def _format_urls(ports: Sequence[int]) -> list[str]:
-    return [f"nats://{LOOPBACK}:{port}" for port in ports]

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, NoReturn, final
 
 from refjs.core.types.units import Nanos
+from refjs.support.processes.cluster_wiring import ClusterWiring
 from refjs.support.processes.supervisor import Process, has_process_groups, kill_group, launch_process, signal_group
 from refjs.testing.sockets import LOOPBACK
 from sim.bad_input import BadInputError
@@ -49,28 +50,27 @@ class Ports(NamedTuple):
     monitor: int
 
 
+def _reserve_tcp_port() -> socket.socket:
+    """Bind a socket that does not listen, so that Linux gives its port only to a server that asks for it."""
+    reservation = socket.socket()
+    reservation.bind((LOOPBACK, 0))
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return reservation
+
+
 @final
 class Supervisor:
     """Owns the processes and ports of a run. After ``close``, or the death of this process, no server is left."""
 
     def __init__(self) -> None:
         self._running: list[Process] = []
-        self._reserved: list[socket.socket] = []
+        self.wiring = ClusterWiring("test", _reserve_tcp_port)
 
-    def reserve_ports(self) -> Ports:
-        """Return three free ports.
-
-        On Linux, a bound socket that does not listen keeps the kernel from giving a stopped server's port to another
-        program, and still lets the server listen on it.
-        """
-        sockets = [socket.socket() for _ in Ports._fields]
-        self._reserved += sockets
-        for each in sockets:
-            each.bind((LOOPBACK, 0))
-            each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        ports = Ports(*(each.getsockname()[1] for each in sockets))
-        for each in () if sys.platform == "linux" else sockets:
-            each.close()
+    def reserve_ports(self, server: str = "") -> Ports:
+        """Return the three ports of a server."""
+        ports = Ports(*(self.wiring.get_port(server, listener) for listener in ("clients", "routes", "http")))
+        if sys.platform != "linux":  # Elsewhere, the server could not listen on a bound port.
+            self.wiring.close()
         return ports
 
     def start_server(self, command: Sequence[str], log: Path) -> Process:
@@ -89,8 +89,7 @@ class Supervisor:
             signal_group(process, signal.SIGKILL)
         for process in list(self._running):
             self.kill(process)
-        for each in self._reserved:
-            each.close()
+        self.wiring.close()
 
 
 @final
@@ -149,7 +148,8 @@ class RealHost:
     ) -> None:
         self.name = name
         self.command = command
-        self.ports = supervisor.reserve_ports()
+        self.ports = supervisor.reserve_ports(name)
+        self.wiring = supervisor.wiring
         self.files = Store(folder / name)
         self.log = folder / f"{name}.log"
         self.life = ProcessState.DOWN

@@ -115,6 +115,12 @@ class OwnedServer:
         """Whether the server has been started and has not been stopped since."""
         return self._process is not None
 
+    @property
+    def has_exited(self) -> bool:
+        """Whether the process has ended although it was not stopped."""
+        process = self._process
+        return process is not None and process.poll() is not None
+
     def answers(self) -> bool:
         """Return whether the server sends INFO to new clients. If the server sends no INFO, kill its processes."""
         if self._process is not None and not _is_server_ready(self.target):
@@ -234,17 +240,16 @@ class OwnedServer:
         assert self._process is not None, "the server is not running"
         supervisor.wait_for_group_exit(self._process, seconds)
 
-    def forget(self) -> None:
+    def forget(self, *, keeps_address: bool = False) -> None:
         """Kill the server, delete its store and discard its custom settings."""
         self._signal_wait_and_kill_group(signal.SIGKILL)
         shutil.rmtree(self._store_dir, ignore_errors=True)
         self._settings, self.is_earlier = {}, False
-        self._is_placed = self._has_url
+        self._is_placed = self._has_url or keeps_address
 
     def reset(self) -> None:
         """Start the server at the same address with an empty store and without custom settings."""
-        self.forget()
-        self._is_placed = True
+        self.forget(keeps_address=True)
         self.start()
 
     def close(self) -> None:

@@ -8,69 +8,18 @@ from types import TracebackType
 from typing import Final, Self, final
 
 from refjs.conform.access import url_with_port_placeholder
-from refjs.conform.link import Arrival, Link, SocketLink, TargetError, parse_url
+from refjs.conform.link import Arrival, Link, SocketLink, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
-from refjs.conform.owned.server import HOST, OwnedServer
+from refjs.conform.owned.server import OwnedServer
+from refjs.conform.owned.server_group import ServerGroup
 from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
 from refjs.core.types.units import Nanos
-from refjs.support.processes.ports import find_free_port
 
 NO_SETTING: Final = "not run: the adapter cannot express the vector's settings"
 
 _AT_A_TIME: Final = 2
 """The number of vectors that may restart a server concurrently, each on its own server."""
-
-
-@final
-class ServerGroup:
-    """A standalone server or a cluster, which starts on demand and is used by one test vector at a time."""
-
-    def __init__(self, servers: Mapping[str, OwnedServer]) -> None:
-        self._servers = servers
-        self._first = next(iter(servers))
-        self.tainted = False
-        """Whether the servers must be reset before the next vector uses them."""
-
-    @property
-    def is_configurable(self) -> bool:
-        """Whether the servers accept a configuration file."""
-        return self._servers[self._first].configurable
-
-    def server(self, name: str) -> OwnedServer:
-        """Return the server with this name, or the first server if the name is empty."""
-        found = self._servers.get(name or self._first)
-        if found is None:
-            raise TargetError(f"The vector does not declare a server named {name}.")
-        return found
-
-    def crash_log(self) -> str | None:
-        """Return the output of the first server that has crashed, or None if none has."""
-        return next(filter(None, (server.crash_log() for server in self._servers.values())), None)
-
-    def start_stopped_servers(self, settings: Mapping[str, Json] | None = None) -> None:
-        """Start all stopped servers in the group.
-
-        If ``tainted`` is set or ``settings`` is given, the servers are first killed and their stores are deleted.
-        """
-        if self.tainted or settings is not None:
-            for server in self._servers.values():
-                server.forget()
-            if len(self._servers) > 1:
-                _configure_routes(self._servers)
-        # If a server fails to start, ``tainted`` stays set, so the servers are reset before their next use.
-        self.tainted = True
-        stopped = [server for server in self._servers.values() if not server.answers()]
-        for server in stopped:
-            server.launch(settings)
-        for server in stopped:
-            server.await_greeting()
-        self.tainted = settings is not None
-
-    def close(self) -> None:
-        """Stop all servers in the group."""
-        for server in self._servers.values():
-            server.close()
 
 
 @final
@@ -143,19 +92,9 @@ class ServerPool:
         try:
             return free.get_nowait()
         except queue.Empty:
-            group = ServerGroup({name: OwnedServer(self._command, self._other_url, name=name) for name in names})
-            group.tainted = True  # The routes between the servers are not configured yet.
+            group = ServerGroup.for_cluster(self._command, names, self._other_url)
             self._racks.append(group)
             return group
-
-
-def _configure_routes(servers: Mapping[str, OwnedServer]) -> None:
-    """Configure routes so that the servers form a cluster when they start."""
-    ports = {name: find_free_port() for name in servers}
-    for name, server in servers.items():
-        routes = [f"nats://{HOST}:{port}" for other, port in ports.items() if other != name]
-        block: dict[str, Json] = {"name": "oracle", "host": HOST, "port": ports[name], "routes": routes}
-        server.join(block)
 
 
 @final
@@ -173,7 +112,7 @@ class OwnedLink(Link):
         self._prepared = False
 
     def grants(self, need: Need) -> bool:
-        return need is Need.RESTART or self._rack.is_configurable
+        return need is Need.RESTART or self._rack.server("").configurable
 
     def credentials(self, conn: str, /) -> Mapping[str, str]:
         return self._sockets.credentials(conn)
