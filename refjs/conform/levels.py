@@ -90,7 +90,7 @@ def level_of_vector(vector: Vector) -> Level:
 
 def level_of_deviation(deviation: Deviation) -> Level:
     """Return the level to which a deviation belongs, which is the level of its shortest test."""
-    if deviation.operations is not None:
+    if deviation.operations is not None or (deviation.trace is not None and trace.needs_cluster(deviation.trace)):
         return Level.CLUSTERING
     if deviation.trace is not None:
         return highest_level(levels_needed_by_trace(deviation.trace))

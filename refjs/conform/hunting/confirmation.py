@@ -22,7 +22,7 @@ from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import reproduce_call_argument
 from refjs.conform.reports.severity import ORDER
-from refjs.conform.traces.trace import has_restarts
+from refjs.conform.traces.trace import has_restarts, needs_cluster
 
 _OWN_SERVERS: Final = 6
 """The number of reproductions that run at the same time if each one starts its own server. They mostly wait."""
@@ -60,7 +60,7 @@ def _must_run_alone(finding: Deviation) -> bool:
         return True
     if finding.test is not None:
         return finding.test.required_server_control is not None or needs_global_subjects(finding.test)
-    return finding.trace is not None and has_restarts(finding.trace)
+    return finding.trace is not None and (has_restarts(finding.trace) or needs_cluster(finding.trace))
 
 
 def _retry_reproduction(finding: Deviation, results: Results, url: str | None) -> Deviation:

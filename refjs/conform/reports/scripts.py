@@ -95,7 +95,9 @@ def reproduction_script(finding: Deviation, release: str | None) -> str:
     return _PROGRAM.format(
         id=finding.id,
         comment="\n".join(f"# {line}" for line in lines),
-        arguments="--start 'COMMAND'" if restarts or finding.operations else "nats://127.0.0.1:4222",
+        arguments="--start 'COMMAND'"
+        if restarts or finding.operations or finding.needs == "cluster"
+        else "nats://127.0.0.1:4222",
         test=pformat(test, width=_WIDTH, sort_dicts=False),
     )
 

@@ -24,6 +24,9 @@ from refjs.conform.traces.trace import (
     Confirm,
     Connect,
     Disconnect,
+    Disrupt,
+    FormCluster,
+    Operate,
     Request,
     Restart,
     Send,
@@ -32,6 +35,7 @@ from refjs.conform.traces.trace import (
     Trace,
     Unsubscribe,
     Upload,
+    describe_cluster_step,
 )
 
 _TOKEN: Final = re.compile(r"(?:(?<![\w-])|(?<=\\[nt]))(?:%|\{\{u\}\})(?![\w{-])")
@@ -199,6 +203,8 @@ def _describe_step(step: Step) -> str:
                 if step.setup
                 else action
             )
+        case FormCluster() | Operate() | Disrupt():
+            return describe_cluster_step(step)
         case _:
             assert_never(step)
 
