@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import selectors
 from collections.abc import Mapping
 from typing import Final, final
@@ -12,6 +13,14 @@ from refjs.core.types.units import SECOND, Nanos
 ON_CANDIDATE: Final = "x0"
 ON_CONTROL: Final = "x1"
 """The beginnings of the names of connections, which are also those of a trace's name prefix."""
+
+
+def generate_name_prefix(*, on_control: bool = False) -> str:
+    """Return a unique prefix for the names of a trace's streams on the tested server.
+
+    The new prefix has the same length and sort order as the prefix that is used when the trace is played on refjs.
+    """
+    return f"{ON_CONTROL if on_control else ON_CANDIDATE}{secrets.token_hex(4)}"
 
 
 @final

@@ -1,8 +1,7 @@
-"""The oracle compares whole clusters under random operator actions, and reports what differs."""
+"""The cluster traces of refjs 0.4.0 still play, and show how a cluster differs from refjs."""
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import shlex
 import sys
@@ -13,30 +12,24 @@ from typing import Final
 
 import pytest
 
-from refjs.cli.main import main
 from refjs.conform.clusters import actions
-from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb, Via
+from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb
 from refjs.conform.clusters.comparison import Comparison, Difference
 from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import get_nested_field
-from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.generator.faulty_requests import REQUESTS, faulty_requests
-from refjs.conform.generator.operators import ActionGenerator
-from refjs.conform.hunting import known_bugs
-from refjs.conform.hunting.cluster_search import ClusterPlayer
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.trace import TraceError
-from refjs.core.jetstream.api import api_service
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.testing.peer import find_nats_server
 
 THREE: Final = Layout(servers={"n1": ("a",), "n2": ("a",), "n3": ("b",)})
 REFJS: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"
+STORED: Final = sorted(Path(__file__).parents[1].glob("search/open_findings/cluster-*.json"))
 
 
 def request(endpoint: str, body: object = None, server: str = "") -> Action:
@@ -52,80 +45,16 @@ REMOVE_LEADER: Final = request("STREAM.PEER.REMOVE.S", {"peer": actions.SERVER},
 
 
 def first_difference(target: Cores, *steps: Action) -> Difference | None:
-    comparison = Comparison(target, DEFAULT, patience=35 * SECOND)
-    found = comparison.compare_initial_state() or next(filter(None, map(comparison.perform_and_compare, steps)), [])
-    return found[0] if found else None
+    return next(Comparison(target, DEFAULT, patience=35 * SECOND).play(steps), None)
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-007", "CLU-CHG-009", "CLU-MET-007")
-@pytest.mark.parametrize("number", range(6))
-def test_simulated_clusters_agree_despite_different_leaders(number: int) -> None:
-    """Two simulated clusters agree under random operator actions, and the trace survives conversion to JSON."""
-    generator = ActionGenerator(1, number)
-    comparison = Comparison(Cores(generator.layout, DEFAULT, seed=7), DEFAULT)
-    assert comparison.compare_initial_state() == []
-    for _ in range(12):
-        assert comparison.perform_and_compare(generator.draw_action(comparison.overview)) == []
-    assert actions.cluster_trace_from_json(actions.cluster_trace_to_json(comparison.trace)) == comparison.trace
-
-
-def test_generator_draws_every_action_and_connection_type() -> None:
-    """Drawing does not change the cluster, so two states are enough: all servers up, and one server down."""
-    layout = Layout(servers={f"n{number}": () for number in range(1, 6)})
-    comparison = Comparison(Cores(layout, DEFAULT), DEFAULT)
-    comparison.compare_initial_state()
-    for step in (
-        create(num_replicas=3),
-        request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}}),
-    ):
-        comparison.perform_and_compare(step)
-    drawn = [
-        each.draw_action(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40
-    ]
-    drawn += [
-        each for number in range(9) for each in ActionGenerator(1, number).draw_faulty_requests(comparison.overview)
-    ]
-    comparison.perform_and_compare(Action(do=Verb.STOP, server=LEADER + "S"))
-    drawn += [
-        each.draw_action(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40
-    ]
-    assert {each.do for each in drawn} == set(Verb)
-    assert {each.via for each in drawn} == set(Via)
-
-
-def test_faulty_request_table_covers_every_api_endpoint() -> None:
-    """The table of faulty requests covers every endpoint, including those of the system account."""
-    served = {".".join(each.words) for each in (*api_service._FOR_META, *api_service._FOR_STREAM)}
-    assert served <= {each.partition(".{")[0] for each in REQUESTS}
-
-
-def compare_with_stream(target: Cores) -> Comparison:
-    """Return a comparison in which the stream S has messages and the consumer C."""
-    comparison = Comparison(target, DEFAULT)
-    consumer = request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
-    assert not comparison.compare_initial_state()
-    assert not any(map(comparison.perform_and_compare, (create(num_replicas=3), PUBLISH, consumer)))
-    return comparison
-
-
-def test_faulty_requests_change_nothing() -> None:
-    """A request that took effect would race with the others, which are sent at the same time."""
-    target = Cores(ActionGenerator(1, 0).layout, DEFAULT)
-    comparison = compare_with_stream(target)
-    before = comparison.overview.streams.copy(), comparison.overview.meta_leader
-    assert comparison.send_burst_and_compare([*faulty_requests("S", "C")]) == []
-    comparison.overview.refresh_from_leaders()
-    assert (comparison.overview.streams, comparison.overview.meta_leader) == before
-    assert get_nested_field(target.page(comparison.overview.streams["S"].leader, "/jsz")[1], "messages") == 3
-    assert len(comparison.trace.actions) == 3
-
-
-def test_a_wrong_reply_among_faulty_requests_is_reported_with_only_its_request() -> None:
-    """The cluster under test ignores the header for the API level."""
-    comparison = compare_with_stream(Cores(THREE, dataclasses.replace(DEFAULT, checks_required_api_level=False)))
-    too_new = Action(do=Verb.REQUEST, subject="$JS.API.STREAM.NAMES", headers={"Nats-Required-Api-Level": "99"})
-    difference, *_ = comparison.send_burst_and_compare([request("STREAM.INFO.X"), too_new, request("STREAM.DELETE.X")])
-    assert difference.trace.actions[3:] == [too_new]
+@pytest.mark.parametrize("path", STORED, ids=lambda path: path.stem)
+def test_simulated_clusters_agree_on_a_stored_trace_despite_different_leaders(path: Path) -> None:
+    """Two simulated clusters agree after the stored operator actions, and the trace survives conversion to JSON."""
+    stored = actions.cluster_trace_from_json(json.loads(path.read_bytes()))
+    assert list(Comparison(Cores(stored.layout, DEFAULT, seed=7), DEFAULT).play(stored.actions)) == []
+    assert actions.cluster_trace_from_json(actions.cluster_trace_to_json(stored)) == stored
 
 
 def lose_disks(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -231,58 +160,21 @@ def test_invalid_cluster_trace_gets_a_clear_error() -> None:
 
 @pytest.mark.peer
 @pytest.mark.long
-def test_a_known_bug_of_nats_server_is_recognised_and_has_a_reproduction(monkeypatch: pytest.MonkeyPatch) -> None:
-    """STREAM.PEER.REMOVE empties a stream with one replica."""
-    command = f"{shlex.quote(str(find_nats_server()))} -c {{config}}"
-    with closing(Processes(THREE, command)) as servers:
-        servers.start_all_servers()
-        comparison = Comparison(servers, DEFAULT)
-        assert comparison.is_nats_server
-        assert [
-            comparison.compare_initial_state(),
-            comparison.perform_and_compare(create()),
-            comparison.perform_and_compare(PUBLISH),
-        ] == [[], [], []]
-        monkeypatch.setattr(comparison, "_patience", 2 * SECOND)
-        difference, *_ = comparison.perform_and_compare(REMOVE_LEADER)
-    bug, failure = known_bugs.find_known_cluster_bug(difference), failures.failure_from_cluster_diff(difference)
-    assert bug is not None
-    assert (bug.id, failure.severity) == ("cluster-peer-remove-empties", Severity.DATA)
-    test = scripts.reproduce_call_argument(failure, None)
-    assert test is not None
+def test_the_reproduction_of_a_known_bug_of_nats_server_shows_it() -> None:
+    """STREAM.PEER.REMOVE empties a stream with one replica. This is the argument that refjs 0.4.0 has written."""
+    stored = actions.cluster_trace_to_json(ClusterTrace(layout=THREE, actions=[create(), PUBLISH, REMOVE_LEADER]))
+    test = {"symptom": ["STREAM", "value", "state.messages", "", "lower"], "strict": False, "cluster": stored}
     assert run_reproduction_once(test, None, None).result is Result.UNDECIDED
+    attempt = run_reproduction_once(test, None, f"{shlex.quote(str(find_nats_server()))} -c {{config}}")
+    assert attempt.result is Result.SHOWN, attempt.text
 
 
 @pytest.mark.long
 def test_refjs_processes_behave_like_the_simulated_cluster() -> None:
     """The processes add real routes, INFO messages, signals and monitoring pages."""
     steps = [create(num_replicas=3), PUBLISH, Action(do=Verb.LAME_DUCK, server=LEADER + "S"), PUBLISH]
-    known: list[Deviation] = []
-    player = ClusterPlayer(REFJS, DEFAULT)
-    player.note_known = known.append
-    found = player.replay(ClusterTrace(layout=THREE, actions=[*steps, Action(do=Verb.START_EMPTY, server=ABSENTEE)]))
-    assert (found and describe_failure(found), known) == (None, [])
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_clustering_hunt_runs_without_internal_errors(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The hunt runs traces on clusters, stops when its budget is used up, and has no internal error."""
-    start, report = f"{shlex.quote(str(find_nats_server()))} -c {{config}}", tmp_path / "report.json"
-    main(
-        [
-            "conform",
-            "hunt",
-            "--start",
-            start,
-            "--level",
-            "clustering",
-            "--random-only",
-            "--budget",
-            "40s",
-            "--json",
-            str(report),
-        ]
-    )
-    assert " on clusters." in capsys.readouterr().out
-    assert json.loads(report.read_text())["internal_errors"] == []
+    with closing(Processes(THREE, REFJS)) as servers:
+        servers.start_all_servers()
+        comparison = Comparison(servers, DEFAULT)
+        found = list(comparison.play([*steps, Action(do=Verb.START_EMPTY, server=ABSENTEE)]))
+    assert (found, comparison._lasting) == ([], set())

@@ -13,7 +13,7 @@ from refjs.conform import OwnedServer, catalogue
 from refjs.conform.families import hunted
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement, select_generated_cases
+from refjs.conform.hunting.scripts import STANDALONE, Need, restart_or_timing_requirement, select_generated_cases
 from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
@@ -52,7 +52,7 @@ def test_the_invalid_requests_are_refused() -> None:
 @pytest.mark.peer("2.15.4")
 @pytest.mark.parametrize(
     "need",
-    [pytest.param(need, marks=pytest.mark.long if need is Need.NOTHING else pytest.mark.slow) for need in Need],
+    [pytest.param(need, marks=pytest.mark.long if need is Need.NOTHING else pytest.mark.slow) for need in STANDALONE],
     ids=lambda need: need.name.lower(),
 )
 def test_nats_server_agrees_with_refjs_on_hunt_cases(need: Need, nats_server_binary: Path) -> None:

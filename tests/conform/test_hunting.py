@@ -15,7 +15,13 @@ from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import parse_duration_seconds
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
-from refjs.conform.hunting.scripts import Need, RandomCases, restart_or_timing_requirement, select_generated_cases
+from refjs.conform.hunting.scripts import (
+    STANDALONE,
+    Need,
+    RandomCases,
+    restart_or_timing_requirement,
+    select_generated_cases,
+)
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
 from refjs.conform.traces.builder import Case
@@ -167,7 +173,7 @@ def _first(need: Need) -> Iterator[Case]:
     return chain(islice(select_generated_cases(need, DEFAULT, 1), 50), islice(RandomCases(need, 1), 20))
 
 
-@pytest.mark.parametrize("need", list(Need))
+@pytest.mark.parametrize("need", STANDALONE)
 @pytest.mark.long
 def test_generated_cases_match_the_requested_capability(need: Need) -> None:
     """Each search gets only cases that it can run, and the same seed gives the same cases."""

@@ -23,7 +23,13 @@ from typing import Final
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import Need, RandomCases, restart_or_timing_requirement, select_generated_cases
+from refjs.conform.hunting.scripts import (
+    STANDALONE,
+    Need,
+    RandomCases,
+    restart_or_timing_requirement,
+    select_generated_cases,
+)
 from refjs.conform.matching import Json
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Verdict
@@ -80,11 +86,11 @@ class Conformance(Target):
 
 def _traces(args: Namespace) -> Iterator[tuple[str, Trace]]:
     """Yield the matching cases, named with their position in a hunt, and then the random traces."""
-    for need in Need:
+    for need in STANDALONE:
         for position, script in enumerate(select_generated_cases(need, DEFAULT, args.seed), 1):
             if any(fnmatchcase(script.name, glob) for glob in args.case or ["*"]):
                 yield f"{script.name} ({need.name.lower()} {position})", script.trace
-    for need in Need:
+    for need in STANDALONE:
         for number, script in enumerate(islice(RandomCases(need, args.seed), args.random)):
             yield f"random {need.name.lower()} {number}", script.trace
 

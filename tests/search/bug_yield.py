@@ -25,7 +25,7 @@ from refjs.conform.hunting.comparisons import RESTARTING, Target
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.known_bugs import KnownBug, step_text_for_matching
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
+from refjs.conform.hunting.scripts import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import difference_signature, has_symptom
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
@@ -62,7 +62,7 @@ def find_repeated(findings: Sequence[Finding], passed: set[str], release: str, b
         if has_symptom(found, difference_signature(findings[index])):
             repeated.add(index)
 
-    for need in Need:
+    for need in STANDALONE:
         with suppress(TargetError), OwnedServer(start_command(binary)) as server:
             target = Target(server.target, profile(release), strict=False, at_first=64, passed=passed)
             target = target.with_owned_server(server)._replace(factors=RESTARTING) if need is Need.RESTARTS else target

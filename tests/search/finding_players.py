@@ -14,11 +14,10 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from refjs.conform.clusters.actions import ClusterTrace, cluster_trace_from_json
-from refjs.conform.clusters.comparison import Comparison, Difference
+from refjs.conform.clusters.actions import cluster_trace_from_json
+from refjs.conform.clusters.comparison import Comparison
 from refjs.conform.clusters.servers import Processes
 from refjs.conform.hunting.comparisons import RESTARTING, STRETCHED, Target
-from refjs.conform.hunting.known_bugs import find_known_cluster_bug
 from refjs.conform.hunting.scheduler import FAST, Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import difference_signature
@@ -94,27 +93,10 @@ def _play_copies(target: Target, saved: trace.Trace) -> list[Finding]:
     return [each for each in findings if each is not None and not each.inconclusive]
 
 
-def play_on_clusters(path: Path, binary: Path, wanted: str) -> Symptoms:
-    """Compare new clusters of nats-server with refjs. No known bug excuses a symptom that matches ``wanted``."""
+def play_on_clusters(path: Path, binary: Path) -> Symptoms:
+    """Compare new clusters of nats-server with refjs after the last action."""
     saved = cluster_trace_from_json(json.loads(path.read_bytes()))
     for _ in range(_RARE_CLUSTER_PLAYS.get(path.stem, _CLUSTER_PLAYS)):
-        for difference in _play_on_cluster(saved, binary, wanted):
-            if re.search(wanted, difference.symptom) or find_known_cluster_bug(difference) is None:
-                yield difference.symptom
-
-
-def _play_on_cluster(saved: ClusterTrace, binary: Path, wanted: str) -> list[Difference]:
-    """Return the first differences of one play. As in a hunt, the play continues after a harmless known bug."""
-
-    def is_ignored(difference: Difference) -> bool:
-        bug = find_known_cluster_bug(difference)
-        return bug is not None and bug.harmless and not re.search(wanted, difference.symptom)
-
-    with closing(Processes(saved.layout, start_command(binary))) as servers:
-        servers.start_all_servers()
-        comparison = Comparison(servers, DEFAULT)
-        comparison.is_ignored = is_ignored
-        found = comparison.compare_initial_state()
-        for action in saved.actions:
-            found = found or comparison.perform_and_compare(action)
-        return found
+        with closing(Processes(saved.layout, start_command(binary))) as servers:
+            servers.start_all_servers()
+            yield from (each.symptom for each in Comparison(servers, DEFAULT).play(saved.actions))

@@ -132,5 +132,4 @@ def test_nats_server_agrees_with_refjs_in_every_play(path: Path, nats_server_bin
 @_parametrize_files(_ON_CLUSTERS)
 def test_cluster_of_nats_server_agrees_with_refjs_in_every_play(path: Path, nats_server_binary: Path) -> None:
     """Elections and placements vary between clusters, so the trace is played repeatedly."""
-    wanted = _SYMPTOMS[path.stem]
-    _check_symptoms(wanted, finding_players.play_on_clusters(path, nats_server_binary, wanted))
+    _check_symptoms(_SYMPTOMS[path.stem], finding_players.play_on_clusters(path, nats_server_binary))

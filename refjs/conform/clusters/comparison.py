@@ -7,7 +7,7 @@ choice. A choice that the rules forbid cannot be followed, and so appears as a d
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout, Verb
@@ -34,7 +34,7 @@ _SETTLE: Final[Nanos] = 32 * SECOND
 _ELECTION: Final[Nanos] = 12 * SECOND
 """How long a group with a running majority must stay without a leader before it counts as leaderless."""
 _STATUS: Final[Nanos] = 2 * SECOND
-"""How long a new server may take to report its tags and free space, which no view shows."""
+"""How long a new or reloaded server may take to report its tags and free space, which no view shows."""
 _MOVE: Final[Nanos] = 8 * SECOND
 _LIST: Final[Nanos] = 5 * SECOND
 """The timeout of a view. nats-server waits four seconds for the leaders before it sends an incomplete list."""
@@ -52,16 +52,16 @@ class Difference(NamedTuple):
     field: FieldDifference
     expected: Json
     actual: Json
-    situation: str
-    """The state of the servers and of each stream, such as ``2 down, 1 killed, no meta leader, S R2 short``."""
+    down: int
+    """The number of servers that are down."""
 
     @property
     def symptom(self) -> str:
-        """The difference in one line, in which the patterns of known bugs search."""
+        """The difference in one line."""
         view = f"reply {self.trace.actions[-1].name}" if self.probe is None else self.probe.name
         values = " instead of ".join(json.dumps(each) for each in (self.field.actual, self.field.expected))
         path = self.field.location.removeprefix("json").lstrip(".")
-        return f"{view} {path} {values}; {self.situation}".replace('"', "")
+        return f"{view} {path} {values}; {self.down} down".replace('"', "")
 
 
 class _Turn(NamedTuple):
@@ -88,7 +88,6 @@ class _Reference:
         reply = _perform_action(self.operator, turn.action, turn.server)
         self.operator.receive_until(_SETTLE)
         self.cores.cluster.check()
-        self.overview.killed |= {turn.server} if turn.action.do is Verb.KILL else set()
         self.overview.refresh_from_leaders()
         return reply
 
@@ -117,13 +116,8 @@ class Comparison:
         self._patience = patience
         self._reference = _Reference(target.layout, profile)
         self._turns: list[_Turn] = []
-        self._current: list[Action] = []
-        """The actions that the cluster under test is performing, if any."""
-        self._unanswered: set[str] = set()
-        """The endpoints of earlier requests that got no definite answer. Such a request may still take effect."""
-        self.is_nats_server = self._target.is_nats_server
-        self.is_ignored: Callable[[Difference], bool] = lambda _: False
-        """Returns whether a difference is accepted without waiting for it to end."""
+        self._lasting: set[tuple[Probe | None, str]] = set()
+        """The views and fields that have outlasted the patience once, and are not waited for again."""
 
     @property
     def overview(self) -> Overview:
@@ -133,62 +127,32 @@ class Comparison:
     @property
     def trace(self) -> ClusterTrace:
         """The actions so far."""
-        return ClusterTrace(layout=self.overview.layout, actions=[each.action for each in self._turns] + self._current)
+        return ClusterTrace(layout=self.overview.layout, actions=[each.action for each in self._turns])
 
-    def compare_initial_state(self) -> list[Difference]:
-        """Wait until the new cluster has formed, and return the differences that remain."""
-        found = self._compare_cluster_state(_Turn(_START, "", {}, {}), {})
+    def play(self, actions: Sequence[Action]) -> Iterator[Difference]:
+        """Perform the possible actions, and yield the differences after the last one."""
+        found: Iterable[Difference] = self._compare_cluster_state(_Turn(_START, "", {}, {}), {})
         self._target.receive_until(_STATUS)
-        return found
+        for action in actions:
+            list(found)  # Waiting for the views lets the cluster settle.
+            found = self._perform_and_compare(action)
+        yield from found
 
-    def perform_and_compare(self, action: Action) -> list[Difference]:
-        """Perform an action if it is possible, and return the differences that remain afterwards."""
+    def _perform_and_compare(self, action: Action) -> Iterator[Difference]:
         server = self.overview.target_server_of_action(action)
         if server is None:
-            return []
-        roles, self._current = self._leader_labels_after_stepdown(action, server), [action]
+            return
+        roles = self._leader_labels_after_stepdown(action, server)
         actual = _perform_action(self._target, action, server)
         self._turns.append(_Turn(action, server, self._poll_stream_placements(action, _MOVE), {}))
-        self._current = []
-        expected = self._reference.replay_turn(self._turns[-1])
-        found = self._compare_replies(action, expected, actual)
-        if action.do is Verb.REQUEST and Viewer(self._target, action, {}).normalize_api_response(actual) is UNAVAILABLE:
-            self._unanswered.add(action.name)
+        expected, viewer = self._reference.replay_turn(self._turns[-1]), Viewer(self._target, action, {})
+        yield from self._find_differences(None, *map(viewer.normalize_action_reply, (expected, actual)))
         # The cluster under test may elect a leader where refjs does not, and the two look alike until it does.
-        if not found and self.overview.has_majority_without_leader():
+        if self.overview.has_majority_without_leader():
             self._target.receive_until(_ELECTION)
-        found = found or self._compare_cluster_state(self._turns[-1], roles)
-        if action.do is Verb.ADD:
+        yield from self._compare_cluster_state(self._turns[-1], roles)
+        if action.do in (Verb.ADD, Verb.RELOAD):
             self._target.receive_until(_STATUS)
-        if not self.overview.down:  # With all servers running, an unanswered request would have taken effect by now.
-            self._unanswered.clear()
-        return found
-
-    def send_burst_and_compare(self, requests: Sequence[Action]) -> list[Difference]:
-        """Send requests in one burst, and return the differences. None of the requests may change the cluster.
-
-        If a reply differs, the reported trace includes only the request that caused it. If the state of the cluster
-        differs afterwards, the trace includes the whole burst.
-        """
-        found: list[Difference] = []
-        self._current = [*requests]
-        actual = self._target.send_request_burst(requests)
-        expected = self._reference.operator.send_request_burst(requests)
-        for request, *replies in zip(requests, expected, actual, strict=True):
-            self._current = [request]
-            found += self._compare_replies(request, *replies)
-        self._current = [*requests]
-        found = found or self._compare_cluster_state(self._turns[-1], {})
-        self._current = []
-        return found
-
-    def _compare_replies(self, action: Action, expected: Json, actual: Json) -> list[Difference]:
-        viewer = Viewer(self._target, action, {})
-        return [
-            *self._find_differences(
-                None, viewer.normalize_action_reply(expected), viewer.normalize_action_reply(actual)
-            )
-        ]
 
     def _leader_labels_after_stepdown(self, action: Action, server: str) -> dict[str, dict[str, str]]:
         """Return the names under which the leader is compared after a step-down, by stream."""
@@ -231,7 +195,9 @@ class Comparison:
             found = [
                 each for probe in expected for each in self._find_differences(probe, expected[probe], actual[probe])
             ]
-            if not found or self._target.servers.now() >= end:
+            differing = {(each.probe, each.field.location) for each in found}
+            if differing <= self._lasting or self._target.servers.now() >= end:
+                self._lasting |= differing
                 break
             expected = {each.probe: each.expected for each in found if each.probe is not None}
             if self._turns and (placements := self._poll_stream_placements(turn.action, 0)) != turn.placements:
@@ -261,18 +227,5 @@ class Comparison:
 
     def _find_differences(self, probe: Probe | None, expected: Json, actual: Json) -> Iterator[Difference]:
         for each in diff_message_parts({"json": exact_pattern(expected)}, {"json": actual}, {}):
-            difference = Difference(self.trace, probe, each, expected, actual, self._describe_cluster_state())
-            if (self._strict or each.imitation is None) and not self.is_ignored(difference):
-                yield difference
-
-    def _describe_cluster_state(self) -> str:
-        overview = self.overview
-        facts = [f"{len(overview.down)} down", f"{len(overview.killed)} killed"]
-        if not overview.meta_leader:
-            facts.append("no meta leader")
-        facts += [f"unanswered {name}" for name in sorted(self._unanswered)]
-        for name, each in overview.streams.items():
-            states = {"moving": each.is_moving, "short": len(each.peers) < each.config.num_replicas}
-            states["leaderless"] = not each.leader
-            facts.append(" ".join([f"{name} R{len(each.peers)}", *(word for word in states if states[word])]))
-        return ", ".join(facts)
+            if self._strict or each.imitation is None:
+                yield Difference(self.trace, probe, each, expected, actual, len(self.overview.down))

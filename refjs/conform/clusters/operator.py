@@ -29,8 +29,6 @@ _ACCOUNTS: Final = {Via.SYSTEM: SYSTEM, Via.IMPORT: IMPORTER, Via.DISABLED: IMPO
 _OPTIONS: Final = {"verbose": False, "protocol": 1, "headers": True, "no_responders": True}
 _TIMEOUT: Final[Nanos] = 12 * SECOND
 """How long an action waits for its response. A new group may need a whole election timeout."""
-_REFUSAL_TIMEOUT: Final[Nanos] = 6 * SECOND
-"""How long to wait for the responses to a burst of requests. Some invalid requests never get a response."""
 _POLL: Final[Nanos] = 200 * MILLISECOND
 
 
@@ -94,13 +92,6 @@ class Operator:
         info = self.cluster_fields_of_info(server)
         self.stop_server(server)
         return info
-
-    def send_request_burst(self, requests: Sequence[Action]) -> list[Json]:
-        """Send requests in one burst, and return their responses. The requests must not use server placeholders."""
-        self.receive_until(0)
-        self.advisories.clear()
-        inboxes = [self._send_action_request(self._connect_client(each), each, "") for each in requests]
-        return self._await_responses(inboxes, _REFUSAL_TIMEOUT)
 
     def _connect_client(self, action: Action) -> str:
         entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
@@ -217,11 +208,6 @@ class Operator:
         if not self.receive_until(_TIMEOUT, lambda: session.pongs > 0 or session.closed) or session.closed:
             raise TargetError(f"The server {server} did not accept a client of the account {account}.")
         return conn
-
-    @property
-    def is_nats_server(self) -> bool:
-        """Whether the servers are nats-server, which alone names a version of Go in INFO."""
-        return any('"go":"go1.' in each.info for each in self._sessions.values())
 
     def cluster_fields_of_info(self, server: str) -> dict[str, Json]:
         """Return the parts of a server's latest INFO message that describe the cluster."""

@@ -1,4 +1,4 @@
-"""Summarises the state of a cluster of cores, from which actions are drawn and roles are resolved."""
+"""Summarises the state of a cluster of cores, from which the roles in actions are resolved."""
 
 from __future__ import annotations
 
@@ -9,19 +9,15 @@ from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import OWNER, Action, Verb
 from refjs.conform.clusters.servers import Cores
 from refjs.core.cluster.logs import META
-from refjs.core.types.config import StreamConfig
 
 
 class StreamFacts(NamedTuple):
-    """A stream's settings and servers. During a move, ``holders`` also has the servers that the stream is leaving."""
+    """A stream's servers. During a move, ``holders`` also has the servers that the stream is leaving."""
 
-    config: StreamConfig
     peers: Sequence[str]
     holders: Sequence[str]
-    is_moving: bool
     leader: str = ""
     consumers: Sequence[str] = ()
-    last_seq: int = 0
     has_small_consumer: bool = False
     """Whether a consumer has fewer replicas than the stream, so that any of the stream's servers may have it."""
 
@@ -36,8 +32,6 @@ class Overview:
         self.members: list[str] = list(cores.tags)
         self.meta_leader = ""
         self.streams: dict[str, StreamFacts] = {}
-        self.killed: set[str] = set()
-        """The servers that are down and have not announced it, so that nats-server may consider them online."""
         self.refresh_from_leaders()
 
     @property
@@ -64,7 +58,6 @@ class Overview:
         """Read the state from the leaders."""
         cluster = self._cores.cluster
         self.meta_leader = cluster.leader()
-        self.killed -= set(self.running_servers)
         if self.meta_leader:
             self._read_metadata()
         for name, facts in self.streams.items():
@@ -80,7 +73,6 @@ class Overview:
                 configs = {each.name: each.config for each in named}
                 self.streams[name] = self.streams[name]._replace(
                     consumers=sorted(configs),
-                    last_seq=replica.stream.store.last_seq,
                     has_small_consumer=any(0 < each.num_replicas < len(facts.peers) for each in configs.values()),
                 )
 
@@ -90,9 +82,7 @@ class Overview:
         known = node.broker.jetstream.streams[OWNER]
         self.members, self.streams = sorted(node.group(META).raft.members.everybody()), {}
         for name, each in sorted(known.assignments.items()):
-            facts = StreamFacts(
-                known.configs[name], sorted(each.peers), sorted(each.replica_servers()), each.move is not None
-            )
+            facts = StreamFacts(sorted(each.peers), sorted(each.replica_servers()))
             self.streams[name] = facts._replace(consumers=before[name].consumers) if name in before else facts
 
     def target_server_of_action(self, action: Action) -> str | None:

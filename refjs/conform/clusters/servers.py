@@ -5,7 +5,6 @@ from __future__ import annotations
 import http.client
 import json
 import signal
-import socket
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
@@ -15,10 +14,11 @@ from typing import Final, final
 
 from refjs.conform.clusters.actions import OWNER, Layout
 from refjs.conform.clusters.virtual import VirtualCluster
-from refjs.conform.link import Arrival, SocketLink, TargetError, parse_url
+from refjs.conform.link import Arrival, SocketLink, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.owned.server import HOST
+from refjs.conform.owned.server_group import CLUSTER, PAUSE_SECONDS, ServerGroup
 from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_connect_fields, security_config_of
 from refjs.core.cluster.events import Retiring
 from refjs.core.cluster.logs import META
@@ -32,14 +32,10 @@ from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.core.wire.parser import Parser
-from refjs.support.processes.ports import reserve_port
 
 LEAF: Final = "leaf"
 """The name of the leaf node."""
-CLUSTER: Final = "oracle"
-_PAUSE_SECONDS: Final = 10
 _PAGE_SECONDS: Final = 3
-_LAME_DUCK_SECONDS: Final = 8
 
 
 class Servers(ABC):
@@ -179,7 +175,7 @@ class Cores(Servers):
         self.cluster.step(name, Announced(Announcement(connect_urls=others, lame_duck=True)))
 
     def pause(self, name: str) -> None:
-        self.cluster.freeze(name, _PAUSE_SECONDS * SECOND)
+        self.cluster.freeze(name, PAUSE_SECONDS * SECOND)
 
     def reload(self, name: str) -> None:
         self.cluster.nodes[name].cluster.tags = [*self.tags[name]]
@@ -219,46 +215,27 @@ class Cores(Servers):
 
 @final
 class Processes(Servers):
-    """A cluster of processes that a start command with ``{config}`` runs. Call ``close`` to stop them.
+    """A cluster of processes that a start command with ``{config}`` runs. Call ``close`` to stop them."""
 
-    After ``is_over`` has been set, waiting for the servers raises ``TargetError``.
-    """
-
-    def __init__(self, layout: Layout, command: str, is_over: threading.Event | None = None) -> None:
+    def __init__(self, layout: Layout, command: str) -> None:
         super().__init__(layout)
-        self._is_over = is_over or threading.Event()
         self._command = command
-        self._servers: dict[str, OwnedServer] = {}
-        self._ports: dict[tuple[str, str], socket.socket] = {}
-        """The ports stay reserved, so that no other cluster reuses a stopped server's route port and joins this one."""
+        self.group = ServerGroup({})
+        self._servers, self._wiring = self.group.servers, self.group.wiring
         self._lame_ducks: set[str] = set()
         self._link = SocketLink(f"nats://{HOST}")
 
     def start_all_servers(self) -> None:
         """Start all servers of the layout. Raise ``TargetError`` if one does not start."""
-        for name in self.tags:
+        for name in (*self.tags, LEAF) if self.layout.has_leaf else self.tags:
             self._launch_server(name)
-        if self.layout.has_leaf:
-            self._launch_server(LEAF)
         for server in self._servers.values():
             server.await_greeting()
 
     def close(self) -> None:
         """Stop all servers, and delete their stores."""
         self._link.close_all()
-        for server in self._servers.values():
-            server.close()
-        for reservation in self._ports.values():
-            reservation.close()
-
-    def crash_log(self) -> str | None:
-        """Return the output of the first server that has crashed or hangs, or None if there is none."""
-        return next(filter(None, (each.crash_log() for each in self._servers.values())), None)
-
-    def _get_or_reserve_listen_address(self, name: str, listener: str) -> str:
-        if (name, listener) not in self._ports:
-            self._ports[name, listener] = reserve_port()
-        return f"{HOST}:{self._ports[name, listener].getsockname()[1]}"
+        self.group.close()
 
     def _launch_server(self, name: str) -> None:
         if name not in self._servers:
@@ -268,28 +245,20 @@ class Processes(Servers):
     def _build_server_settings(self, name: str) -> dict[str, Json]:
         layout = self.layout
         setup = layout.setup if layout.setup.needs_operator_mode else _add_system_account(layout.setup)
-        routes = [f"nats://{self._get_or_reserve_listen_address(each, 'routes')}" for each in layout.servers]
         jetstream = {"domain": layout.domain, "unique_tag": layout.unique_tag}
         return {
             "system_account": setups.SYSTEM,
             **setups.settings_for_setup(setup),
             "jetstream": {key: value for key, value in jetstream.items() if value},
-            "cluster": {
-                "name": CLUSTER,
-                "listen": self._get_or_reserve_listen_address(name, "routes"),
-                "routes": routes,
-            },
-            "http": self._get_or_reserve_listen_address(name, "http"),
+            "cluster": self._wiring.build_cluster_block(name, layout.servers),
+            "http": self._wiring.get_address(name, "http"),
             "lame_duck_grace_period": "1s",
             **({"server_tags": [*self.tags[name]]} if self.tags[name] else {}),
-            **({"leafnodes": {"listen": self._get_or_reserve_listen_address(name, LEAF)}} if layout.has_leaf else {}),
+            **({"leafnodes": {"listen": self._wiring.get_address(name, LEAF)}} if layout.has_leaf else {}),
         }
 
     def _leaf_settings(self) -> dict[str, Json]:
-        urls = [
-            f"nats://{OWNER}:{PASSWORD}@{self._get_or_reserve_listen_address(each, LEAF)}"
-            for each in self.layout.servers
-        ]
+        urls = [f"nats://{OWNER}:{PASSWORD}@{self._wiring.get_address(each, LEAF)}" for each in self.layout.servers]
         accounts = setups.settings_for_setup(Setup(accounts=(Account(name=OWNER, limits=None),)))
         return {**accounts, "jetstream": False, "leafnodes": {"remotes": [{"urls": urls, "account": OWNER}]}}
 
@@ -300,22 +269,18 @@ class Processes(Servers):
         self._servers[name].await_greeting()
 
     def stop(self, name: str, *, kill: bool = False) -> None:
-        if name in self._lame_ducks:  # A server in lame duck mode may ignore SIGTERM.
+        if name in self._lame_ducks:
             self._lame_ducks.remove(name)
-            self._servers[name].await_exit(_LAME_DUCK_SECONDS)
-            kill = True
-        self._servers[name].stop(kill=kill)
+            self.group.stop_lame_duck(name)
+        else:
+            self._servers[name].stop(kill=kill)
 
     def enter_lame_duck(self, name: str) -> None:
         self._lame_ducks.add(name)
         self._servers[name].send_signal(signal.SIGUSR2)
 
     def pause(self, name: str) -> None:
-        self._servers[name].send_signal(signal.SIGSTOP)
-        try:
-            self._is_over.wait(_PAUSE_SECONDS)
-        finally:
-            self._servers[name].send_signal(signal.SIGCONT)
+        self.group.pause(name, threading.Event())
 
     def reload(self, name: str) -> None:
         self._servers[name].reload(self._build_server_settings(name))
@@ -323,7 +288,7 @@ class Processes(Servers):
     def page(self, name: str, path: str) -> tuple[int, Json]:
         try:
             with closing(
-                http.client.HTTPConnection(self._get_or_reserve_listen_address(name, "http"), timeout=_PAGE_SECONDS)
+                http.client.HTTPConnection(self._wiring.get_address(name, "http"), timeout=_PAGE_SECONDS)
             ) as connection:
                 connection.request("GET", path)
                 response = connection.getresponse()
@@ -341,8 +306,6 @@ class Processes(Servers):
         self._link.close(conn)
 
     def arrivals(self, until: Nanos) -> list[Arrival]:
-        if self._is_over.is_set():
-            raise TargetError("The time is up.")
         return self._link.arrivals(min(until, self.now() + SECOND))
 
     def now(self) -> Nanos:

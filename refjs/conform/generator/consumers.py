@@ -38,7 +38,7 @@ _STREAM_SEQ: Final = 5
 """The position of the stream sequence among the tokens of an ack subject."""
 
 
-def _existing_consumers(draft: Draft) -> dict[str, ConsumerHost]:
+def find_existing_consumers(draft: Draft) -> dict[str, ConsumerHost]:
     """Return the consumers that the trace has created on the current stream, by the names that steps use."""
     stream, assigned = (
         draft.stream,
@@ -52,13 +52,13 @@ def _existing_consumers(draft: Draft) -> dict[str, ConsumerHost]:
 
 def _choose_consumer(draft: Draft) -> str:
     """Return the name of a consumer, which nearly always exists."""
-    existing = _existing_consumers(draft)
+    existing = find_existing_consumers(draft)
     return draft.pick(*existing) if existing and draft.happens(0.98) else draft.pick(*_NAMES)
 
 
 def has_consumers(draft: Draft) -> bool:
     """Return whether the current stream has a consumer."""
-    return bool(_existing_consumers(draft))
+    return bool(find_existing_consumers(draft))
 
 
 def _excluded_fields(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
@@ -116,6 +116,8 @@ def _add_prerequisite_fields(draft: Draft, config: Object) -> Object:
     config = {name: draw_value(draft, name, CONSUMER_CONFIG.fields[name]) for name in needed} | config
     if isinstance(backoff := config.get("backoff"), list) and "max_deliver" in config and draft.happens(0.6):
         config["max_deliver"] = len(backoff) + draft.pick(-1, -1, 0, 1)
+    if draft.is_clustered and not config.get("ack_wait") and config.get("ack_policy") != "none":
+        config["ack_wait"] = HOUR  # The elections of a trace can outlast the default.
     if not draft.is_timed:
         if "durable_name" not in config and not config.get("inactive_threshold"):
             config["inactive_threshold"] = HOUR
@@ -147,7 +149,7 @@ def _create_or_update_consumer(draft: Draft, name: str, config: Object, action: 
 
 def create_consumer(draft: Draft) -> None:
     """Create a consumer. If it is a push consumer, usually subscribe to it."""
-    existing = _existing_consumers(draft)
+    existing = find_existing_consumers(draft)
     free = [name for name in _NAMES if name not in existing]
     name = free[0] if free and draft.happens(0.9) else draft.pick(*_NAMES)
     if draft.retry_until_accepted(
@@ -188,7 +190,7 @@ def get_consumer_info(draft: Draft) -> None:
 def pause_consumer(draft: Draft) -> None:
     """Pause or resume a consumer. A client often pulls during the pause, which then ends."""
     _send_consumer_request(draft, "CONSUMER.PAUSE", consumer_requests.PAUSE, "pause")
-    for name, host in _existing_consumers(draft).items():
+    for name, host in find_existing_consumers(draft).items():
         if host.consumer.config.pause_until and draft.happens(0.5):
             pull(draft)
             draft.ask(f"CONSUMER.PAUSE.{draft.stream_name}.{name}", kind="pause")
@@ -214,14 +216,14 @@ def list_consumers(draft: Draft) -> None:
 
 def get_all_consumer_infos(draft: Draft) -> None:
     """Request the info of every consumer of the current stream."""
-    for name in _existing_consumers(draft):
+    for name in find_existing_consumers(draft):
         draft.ask(f"CONSUMER.INFO.{draft.stream_name}.{name}", kind="info")
 
 
-def pull(draft: Draft) -> None:
+def pull(draft: Draft, name: str = "") -> None:
     """Send a pull request, with the fields that the consumer's priority policy uses."""
-    name, table = _choose_consumer(draft), delivery_requests.PULL
-    host = _existing_consumers(draft).get(name)
+    name, table = name or _choose_consumer(draft), delivery_requests.PULL
+    host = find_existing_consumers(draft).get(name)
     if host is not None and host.consumer.config.deliver_subject and draft.happens(0.9):
         _subscribe_to_push(draft, name)
         return
@@ -255,22 +257,37 @@ def _draw_ack_text(draft: Draft) -> str:
     return draft.pick(*enabled) if enabled and draft.happens(0.55) else "+ACK"
 
 
+def _list_deliveries(draft: Draft, name: str) -> tuple[list[int], list[int]]:
+    """Return the stream sequence of each delivery of a consumer, and the indexes of those that await an ack."""
+    host = find_existing_consumers(draft).get(name)
+    subjects = draft.rehearsal.player.list_ack_subjects(draft.account, f"{draft.stream_name}.{name}")
+    seqs = [int(each.split(b".")[_STREAM_SEQ]) for each in subjects]
+    latest = {seq: nth for nth, seq in enumerate(seqs)}
+    return seqs, [nth for seq, nth in latest.items() if host is not None and host.consumer.awaits(seq)]
+
+
+def redeliver(draft: Draft) -> None:
+    """Have a pending message delivered again, which shows its delivery count. Cause a delivery if there is none."""
+    name = _choose_consumer(draft)
+    if not _list_deliveries(draft, name)[1]:
+        pull(draft, name)
+    if pending := _list_deliveries(draft, name)[1]:
+        draft.ack(f"{draft.stream_name}.{name}", draft.pick(min(pending), max(pending)), "-NAK")
+        if "deliver_subject" not in draft.configs.get((draft.account, f"{draft.stream_name}.{name}"), {}):
+            pull(draft, name)
+
+
 def acknowledge(draft: Draft) -> None:
     """Reply to a delivery, which is usually still waiting for its ack. Cause a delivery if there is none."""
     name = _choose_consumer(draft)
-    consumer, host = f"{draft.stream_name}.{name}", _existing_consumers(draft).get(name)
-    seqs = [
-        int(each.split(b".")[_STREAM_SEQ]) for each in draft.rehearsal.player.list_ack_subjects(draft.account, consumer)
-    ]
-    latest = {seq: nth for nth, seq in enumerate(seqs)}
-    pending = [nth for seq, nth in latest.items() if host is not None and host.consumer.awaits(seq)]
+    seqs, pending = _list_deliveries(draft, name)
     if not seqs or (not pending and draft.happens(0.8)):
         publish(draft)
         pull(draft)
         return
     nth = draft.pick(*pending, max(pending)) if pending and draft.happens(0.9) else draft.chance.randrange(len(seqs))
     text = _draw_ack_text(draft)
-    draft.ack(consumer, nth, text, confirmed=text.startswith("+NXT") or draft.happens(0.8))
+    draft.ack(f"{draft.stream_name}.{name}", nth, text, confirmed=text.startswith("+NXT") or draft.happens(0.8))
     if text == "-NAK" and draft.happens(0.6):
         pull(draft)
 
@@ -278,7 +295,7 @@ def acknowledge(draft: Draft) -> None:
 def _subscribe_to_push(draft: Draft, name: str) -> None:
     """Subscribe to a push consumer. A queue group gets one member, because chance would choose between two."""
     host, config = (
-        _existing_consumers(draft).get(name),
+        find_existing_consumers(draft).get(name),
         draft.configs.get((draft.account, f"{draft.stream_name}.{name}"), {}),
     )
     subject, group = config.get("deliver_subject"), host.consumer.config.deliver_group if host else ""

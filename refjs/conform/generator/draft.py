@@ -103,6 +103,9 @@ class Draft(TraceBuilder):
         restarts = self.has_feature(Option.RESTARTS) or self.has_feature(Option.ACCOUNTS)
         super().__init__(_RESTART_PACE if restarts else _TIMED_PACE if self.is_timed else _PACE, _SETTLE)
         self.rehearsal = Rehearsal(profile, has_disk=restarts)
+        self.is_clustered = False
+        self.down = ""
+        """The server of the cluster that is down, if any."""
         self.client = ""
         """The client that performs the next steps."""
         self.stream_name = "%S"

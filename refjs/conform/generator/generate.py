@@ -77,6 +77,8 @@ OPERATIONS: Final = (
     Operation(clients.write_operations, Option.CORE, 2, 0.6, reads=True),
     Operation(servers.pass_time, Option.TIME, 7, 1),
 )
+_PLACING: Final = (streams.create_stream, streams.delete_stream, streams.back_up_and_restore)
+"""The operations that lead to a new stream, for whose replicas every server of a cluster must be running."""
 _WITHOUT_JETSTREAM: Final = (Option.CORE, Option.CLIENTS)
 
 ANY_SERVER: Final[Mapping[str, bool]] = {Option.RESTARTS: False, Option.ACCOUNTS: False}
@@ -108,23 +110,28 @@ def generate_trace(
     refjs, so another version of refjs may generate other steps.
     """
     draft = Draft(seed, number, profile, fixed or {})
-    operations = _enabled_operations(draft)
+    operations = list_enabled_operations(draft)
     count = draft.pick(*_LENGTHS) * (_LONGER if draft.has_feature(Option.LONG) else 1)
     kills = [draft.has_feature(Option.KILL), draft.has_feature(Option.SECOND_KILL)]
     if not draft.has_feature(Option.SECOND_RESTART):
         kills.pop()
     restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has_feature(Option.RESTARTS) else []
-    _add_setup_steps(draft)
+    add_setup_steps(draft)
     for position in range(count):
         if position in restarts:
             servers.restart(draft, kill=kills[restarts.index(position)])
             draft.wait(streams.CONNECTED_MS if streams.COPY in draft.existing_streams() else 0)
-            _request_all_state(draft)
+            request_all_state(draft)
         if draft.now < (_TIMED_DURATION_MAX if draft.is_timed or restarts else _DURATION_MAX):
-            _add_random_operation(draft, operations)
+            add_random_operation(draft, operations)
     if draft.is_timed:
         servers.pass_time(draft)
-    _request_all_state(draft)
+    return finish_trace(draft)
+
+
+def finish_trace(draft: Draft) -> Generated:
+    """Request the final state, and return the trace with the replies of refjs."""
+    request_all_state(draft)
     trace = draft.trace()
     draft.rehearsal.wait_until(trace.end)
     return Generated(trace, draft.enabled_options(), draft.rehearsal.player.recording)
@@ -135,7 +142,8 @@ def random_trace(seed: int, number: int, fixed: Mapping[str, bool] | None = None
     return generate_trace(seed, number, fixed).trace
 
 
-def _enabled_operations(draft: Draft) -> list[Operation]:
+def list_enabled_operations(draft: Draft) -> list[Operation]:
+    """Decide which operations the trace uses."""
     if draft.has_feature(Option.JETSTREAM):
         possible = [each for each in OPERATIONS if draft.has_feature(each.option)]
     else:
@@ -145,7 +153,8 @@ def _enabled_operations(draft: Draft) -> list[Operation]:
     return enabled
 
 
-def _add_setup_steps(draft: Draft) -> None:
+def add_setup_steps(draft: Draft) -> None:
+    """Add the first steps, which usually create a stream with some messages."""
     if draft.has_feature(Option.ACCOUNTS):
         servers.set_up_accounts(draft)
     if not draft.has_feature(Option.JETSTREAM):
@@ -164,7 +173,7 @@ def _add_setup_steps(draft: Draft) -> None:
         publishes.publish(draft)
 
 
-def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
+def add_random_operation(draft: Draft, operations: list[Operation]) -> None:
     """Choose an account, a client, a stream and an operation that suits the state, and perform the operation."""
     has_jetstream = draft.has_feature(Option.JETSTREAM)
     draft.account = clients.OTHER_ACCOUNT if draft.has_feature(Option.ACCOUNTS) and draft.happens(0.25) else ""
@@ -179,12 +188,14 @@ def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
         perform = streams.create_stream
     elif operation.option is Option.CONSUMERS and not consumers.has_consumers(draft) and draft.happens(0.95):
         perform = consumers.create_consumer
+    if draft.down and perform in _PLACING:
+        perform = publishes.publish
     perform(draft)
     if perform is streams.create_stream or not operation.reads:
         streams.wait_for_source_catch_up(draft)
 
 
-def _request_all_state(draft: Draft) -> None:
+def request_all_state(draft: Draft) -> None:
     """Request the state of every stream and consumer, so that a difference that no reply has shown comes to light."""
     draft.client = ""
     for account in ("", clients.OTHER_ACCOUNT) if draft.has_feature(Option.ACCOUNTS) else ("",):

@@ -8,7 +8,6 @@ it.
 from __future__ import annotations
 
 import re
-import secrets
 import time
 from abc import abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -17,11 +16,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias, final
 
+from refjs.conform.hunting.on_clusters import OnClusters
 from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import Link, SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.paired_link import ON_CANDIDATE, ON_CONTROL, PairedLink
+from refjs.conform.paired_link import PairedLink, generate_name_prefix
 from refjs.conform.traces.compare import ANY_TIME, Observations, normalize_recording
 from refjs.conform.traces.control import compare_with_control
 from refjs.conform.traces.differences import first_mismatch_per_lane
@@ -64,6 +64,8 @@ _EPHEMERAL_LIFE: Final = 4 * SECOND
 _BATCH_LIFE: Final = 9 * SECOND
 _ACK_WAIT: Final = 28 * SECOND
 """How long an idle ephemeral consumer, an open batch and a delivery are certain to outlast their default timers."""
+_DUPLICATE_WINDOW: Final = 118 * SECOND
+"""The same for a message ID. This is the only default timer that a trace for a cluster starts."""
 _SLOW: Final = SECOND
 """A trace that has no timed steps finishes within this time unless the server is busy or a reply is missing."""
 _FEWEST: Final = 8
@@ -112,6 +114,8 @@ class Target(NamedTuple):
 
     control: str = ""
     """The URL of a server that is known to be good, on which each trace is played too."""
+    commands: Sequence[str] = ()
+    """For traces that need clusters, the start command of the server, and that of the control if there is one."""
 
     def with_owned_server(self, *servers: OwnedServer) -> Target:
         """Return a copy that can restart and reconfigure the server, and the control if there is one."""
@@ -134,10 +138,23 @@ class Target(NamedTuple):
     def make_scheduler(self, need: Need) -> Scheduler:
         """Return a scheduler for traces with ``need``, which compares the server with the control if there is one."""
         contrast = partial(compare_with_control, strict=self.strict, passed=self.passed)
-        return Scheduler(self.comparison(need), contrast if self.control else None)
+        return Scheduler(self.comparison(need), contrast if self.control or self.commands[1:] else None)
+
+    def compare_untimed(self, trace: Trace, ours: Observations, recording: Recording) -> Finding | None:
+        """Compare a play in lockstep with the replies ``ours`` of refjs."""
+        expected, actual = said(ours), said(normalize_recording(recording))
+        found = first_mismatch_per_lane(
+            trace, self.profile, expected, actual, ANY_TIME, strict=self.strict, passed=self.passed
+        )
+        if not found:
+            return None
+        is_late = is_reply_too_late(trace, recording, found[0].lane)
+        return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
 
     def comparison(self, need: Need) -> Comparison:
-        """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
+        """Return a new ``Comparison`` for traces that need a cluster, restarts, real time or none of them."""
+        if need is Need.CLUSTER:
+            return OnClusters(self.commands, lambda trace: self.expect(trace, self.profile), self.compare_untimed)
         if need is Need.RESTARTS:
             return _WithUntimed(self, Interrupted(self))
         if need is Need.TIME:
@@ -179,14 +196,6 @@ def require_server_responsive(url: str) -> None:
             raise TargetError("The server no longer sends INFO to new connections.")
     finally:
         link.close_all()
-
-
-def _generate_stream_name_prefix(*, on_control: bool = False) -> str:
-    """Return a unique prefix for the names of a trace's streams on the tested server.
-
-    The new prefix has the same length and sort order as the prefix that is used when the trace is played on refjs.
-    """
-    return f"{ON_CONTROL if on_control else ON_CANDIDATE}{secrets.token_hex(4)}"
 
 
 def _wall_minus_monotonic_ns() -> Nanos:
@@ -255,7 +264,7 @@ class _Concurrent(Comparison):
 
     def _start_trace(self, tried: _Try) -> str:
         self._begun += 1
-        prefix = _generate_stream_name_prefix(on_control=tried.on_control)
+        prefix = generate_name_prefix(on_control=tried.on_control)
         performer, evaluate = self._make_player_and_comparator(tried.trace, tried.speed, prefix)
         name = self._stage.open_trace_connection(performer)
         self._tries[name] = tried._replace(name=tried.name or name), evaluate
@@ -292,6 +301,8 @@ class _Concurrent(Comparison):
 def is_reply_too_late(trace: Trace, recording: Recording, lane: str) -> bool:
     """Return whether the reply to the request ``lane`` came so late that a server timer may have fired first."""
     heard = recording.lanes.get(lane, [])
+    if recording.is_clustered:
+        return bool(heard) and heard[0].at > _DUPLICATE_WINDOW
     lasts = min((_min_timer_delay(step) for step in trace.steps if isinstance(step, Request)), default=_ACK_WAIT)
     return bool(heard) and heard[0].at > lasts
 
@@ -326,19 +337,8 @@ class InSteps(_Concurrent):
         return self._latest[1]
 
     def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
-        target, ours = self._target, self._expect_replies(trace)
-
-        def evaluate(recording: Recording) -> Finding | None:
-            expected, actual = said(ours), said(normalize_recording(recording))
-            found = first_mismatch_per_lane(
-                trace, target.profile, expected, actual, ANY_TIME, strict=target.strict, passed=target.passed
-            )
-            if not found:
-                return None
-            is_late = is_reply_too_late(trace, recording, found[0].lane)
-            return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
-
-        return Pace(trace, prefix, ours, _PATIENCE[speed]), evaluate
+        ours = self._expect_replies(trace)
+        return Pace(trace, prefix, ours, _PATIENCE[speed]), partial(self._target.compare_untimed, trace, ours)
 
 
 @final
@@ -397,7 +397,7 @@ def play_without_comparing(
     target: Target, traces: Sequence[Trace], prefixes: Sequence[str] = (), timeouts: int = TIMEOUTS
 ) -> list[Recording]:
     """Play ``traces`` together without comparing the replies. Raise ``TargetError`` if the server fails meanwhile."""
-    link, prefixes = target.open_link(), prefixes or [_generate_stream_name_prefix() for _ in traces]
+    link, prefixes = target.open_link(), prefixes or [generate_name_prefix() for _ in traces]
     try:
         recordings = play(
             link,
@@ -435,7 +435,7 @@ class Interrupted(Comparison):
         return speed != FAST or len(self._next) < _WAITING
 
     def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
-        prefix = _generate_stream_name_prefix(on_control=on_control)
+        prefix = generate_name_prefix(on_control=on_control)
         self._next[prefix] = trace, speed
         return prefix
 

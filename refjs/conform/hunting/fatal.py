@@ -69,10 +69,10 @@ def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Ca
     hurried, play = [_drop_restarts_and_pauses(each) for each in suspects], partial(play_without_comparing, timeouts=0)
     for _ in range(_HURRIED_TRIES):
         server.reset()
-        if hurried and crashes(play, hurried) and (found := _bisect_to_fatal_trace(hurried, partial(crashes, play))):
+        if hurried and crashes(play, hurried) and (found := bisect_to_fatal_trace(hurried, partial(crashes, play))):
             return Culprit(found, play, suspects[hurried.index(found)])
     server.reset()
-    found = _bisect_to_fatal_trace(suspects, partial(crashes, play_ignoring_differences))
+    found = bisect_to_fatal_trace(suspects, partial(crashes, play_ignoring_differences))
     return found and Culprit(found, play_ignoring_differences, found)
 
 
@@ -133,7 +133,7 @@ def _drop_restarts_and_pauses(trace: Trace) -> Trace:
     return Trace(steps=steps, end=_PACE * len(steps) + _SETTLE)
 
 
-def _bisect_to_fatal_trace(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool]) -> Trace | None:
+def bisect_to_fatal_trace(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool]) -> Trace | None:
     """Return a suspect that crashes the server on its own."""
     while len(suspects) > 1:
         half = len(suspects) // 2

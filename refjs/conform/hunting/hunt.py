@@ -1,7 +1,7 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
 A hunt starts search processes, which play random traces and generated cases: one without timers, one with timers and
-three with restarts. One more process operates whole clusters. Meanwhile, the hunt's own process runs the vectors.
+three with restarts. Two more play random traces on clusters. Meanwhile, the hunt's own process runs the vectors.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import field
 from functools import partial
+from itertools import product
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
@@ -28,14 +29,7 @@ from refjs.conform.check_server import IN_PROCESS, detect_server_levels
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting import known_bugs
-from refjs.conform.hunting.cluster_search import (
-    ClusterCaught,
-    ClusterMessage,
-    ClustersDone,
-    ClusterSearch,
-    run_cluster_search_process,
-)
-from refjs.conform.hunting.scripts import Need, Part
+from refjs.conform.hunting.scripts import STANDALONE, Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.vector_control import VectorControl
@@ -69,9 +63,11 @@ the machine is overloaded.
 """
 _CLUSTER_SECONDS: Final = 120.0
 """The least time in which a hunt of all levels operates clusters. One trace takes about a minute."""
-_CLUSTERS_PER_CORE: Final = 5
-"""The number of clusters for each CPU core if no other search runs. Otherwise, each core gets one cluster."""
-_CLUSTERS_MAX: Final = 24
+_CLUSTER_SHARE: Final = 0.05
+"""The share for each of the two searches on clusters, if others run too. Their servers use several times as much."""
+_CLUSTER_PAIRS_MAX: Final = 4
+"""If no other search runs, every two cores get such a pair of searches, up to this number."""
+_SEED_DISTANCE: Final = 1_000_003
 _REPRODUCING_SHARE: Final = 0.08
 _REPRODUCING_MAX: Final = 45.0
 """The share of the budget that is kept for the reproductions, and its maximum in seconds."""
@@ -116,8 +112,6 @@ class Hunt:
     played: int = 0
     random: int = 0
     """The number of random traces that were examined. ``played`` counts every play, also to confirm and shrink."""
-    clusters: ClustersDone | None = None
-    """The numbers of traces and actions that clusters have played, if the hunt operated any."""
     cpu_seconds: float = 0.0
     """The CPU time that the search processes have used. The servers under test are not included."""
     _dropped: Counter[Dropped] = field(default_factory=Counter)
@@ -129,7 +123,6 @@ class Hunt:
     """The trace of each difference that a search has sent, in order of arrival."""
     _running: dict[Connection, str] = field(default_factory=dict)
     """The description of each search that has not sent its final message."""
-    _cluster_search: Connection | None = None
     _first_seen: dict[str, float] = field(default_factory=dict)
     """The number of seconds after which each failure ID first appeared."""
     _location: str = ""
@@ -214,7 +207,7 @@ class Hunt:
         """Start all search processes, each on its own server if there is a start command."""
         self._start_search_process(searches, Need.NOTHING, end)
         self._start_search_process(searches, Need.TIME, end, share=_TIMED_SHARE)
-        self._start_cluster_search(searches, end)
+        self._start_cluster_searches(searches, end)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
                 self._start_search_process(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
@@ -239,7 +232,7 @@ class Hunt:
         while len(operated) and time.monotonic() < end:
             self._run_restart_vector_batch(operated)
         self._record_outcomes(operated.close_and_skip_remaining())
-        for left, need in zip((3, 2, 1), Need, strict=True):
+        for left, need in zip((3, 2, 1), STANDALONE, strict=True):
             now = time.monotonic()
             share = now + max((end - now) / left, _LEAST)
             self._start_search_process(searches, need, share)
@@ -315,16 +308,17 @@ class Hunt:
             return
         if self._location == IN_PROCESS:  # Traces get their expected replies from that same server.
             return
-        seconds = end - time.monotonic()
-        task = Search(
-            need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
-        )
-        task = task._replace(random_only=self.random_only, cores=share * (os.cpu_count() or 1))
-        self._spawn_process(searches, partial(search, task._replace(control=self.control)), need.description)
-        self.results.searches.append(Searched(need.description, need.traces_for_a_pass))
+        self._spawn_search(searches, self._plan_search(need, end, share)._replace(part=part))
 
-    def _start_cluster_search(self, searches: dict[Connection, BaseProcess], end: float) -> None:
-        """Start the search that operates clusters, or say why it does not run."""
+    def _plan_search(self, need: Need, end: float, share: float) -> Search:
+        seconds, cores = end - time.monotonic(), share * (os.cpu_count() or 1)
+        task = Search(
+            need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict
+        )
+        return task._replace(random_only=self.random_only, cores=cores, control=self.control)
+
+    def _start_cluster_searches(self, searches: dict[Connection, BaseProcess], end: float) -> None:
+        """Start the searches on clusters, or say why they do not run."""
         seconds, is_alone = end - time.monotonic(), self._selection.wanted == {Level.CLUSTERING}
         if not self.command or not self._selection.includes_clustering:
             return
@@ -335,23 +329,20 @@ class Hunt:
         elif seconds < _CLUSTER_SECONDS and not is_alone:
             self.results.untried.append("No trace operated a cluster. That needs more time, or --level clustering.")
         else:
-            clusters = (os.cpu_count() or 1) * (_CLUSTERS_PER_CORE if is_alone else 1)
-            task = ClusterSearch(
-                self.command, self.release, self.seed, seconds, min(clusters, _CLUSTERS_MAX), self.strict
-            )
-            self._cluster_search = self._spawn_process(
-                searches, partial(run_cluster_search_process, task), "with clusters"
-            )
+            # Every level of JetStream has a part in a trace for a cluster.
+            task = self._plan_search(Need.CLUSTER, end, 1 if is_alone else _CLUSTER_SHARE)
+            task = task._replace(selection=self._selection._replace(wanted=frozenset()))
+            pairs = min(max((os.cpu_count() or 1) // 2, 1), _CLUSTER_PAIRS_MAX) if is_alone else 1
+            for number, part in product(range(pairs), (Part.ALL, Part.FAULTS)):
+                self._spawn_search(searches, task._replace(part=part, seed=self.seed + number * _SEED_DISTANCE))
 
-    def _spawn_process(
-        self, searches: dict[Connection, BaseProcess], run: Callable[[Connection], None], kind: str
-    ) -> Connection:
+    def _spawn_search(self, searches: dict[Connection, BaseProcess], task: Search) -> None:
         ours, theirs = _SPAWN.Pipe()
-        process = _SPAWN.Process(target=run, args=(theirs,))
+        process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
         theirs.close()
-        searches[ours], self._running[ours] = process, kind
-        return ours
+        searches[ours], self._running[ours] = process, task.need.description
+        self.results.searches.append(Searched(task.need.description, task.need.traces_for_a_pass))
 
     def _receive_search_messages(self, searches: dict[Connection, BaseProcess], until: float) -> None:
         """Process the searches' messages, until all searches have exited or no message arrives by ``until``."""
@@ -367,9 +358,7 @@ class Hunt:
                     self._handle_process_exit(connection, searches.pop(connection))
                 else:
                     self._handle_search_message(connection, message)
-                    _send_finding_to_other_searches(
-                        message, [each for each in self._running if each not in (connection, self._cluster_search)]
-                    )
+                    _send_finding_to_other_searches(message, [each for each in self._running if each is not connection])
 
     def _handle_process_exit(self, connection: Connection, process: BaseProcess) -> None:
         process.join()
@@ -378,7 +367,7 @@ class Hunt:
             error = f"its process exited with code {process.exitcode}"
             self.results.errors.append(InternalError(f"searching {kind}", error, kind))
 
-    def _handle_search_message(self, connection: Connection, message: Message | ClusterMessage) -> None:
+    def _handle_search_message(self, connection: Connection, message: Message) -> None:
         match message:
             case InternalError():
                 self.results.errors.append(message)
@@ -400,26 +389,6 @@ class Hunt:
             case Done():
                 del self._running[connection]
                 self._record_search_totals(message, self._caught.pop(connection, []))
-            case ClusterCaught() | ClustersDone():
-                self._handle_cluster_search_message(connection, message)
-
-    def _handle_cluster_search_message(self, connection: Connection, message: ClusterCaught | ClustersDone) -> None:
-        if isinstance(message, ClustersDone):
-            del self._running[connection]
-            self.clusters = message
-            self.results.searches.append(Searched("on clusters", 1, message.traces, message.traces, message.traces))
-            self.cpu_seconds += message.cpu_seconds
-            for reason, count in message.abandoned.most_common(_REASONS_SHOWN):
-                if count:
-                    self.results.untried.append(
-                        f"The hunt abandoned {format_count_with_noun(count, 'cluster trace')}. {reason}"
-                    )
-        elif message.failure.known:  # A later report of the same bug has a shorter trace.
-            others = [each for each in self.results.known if each.id != message.failure.id]
-            self.results.known = [*others, replace(message.failure, seconds=self._elapsed_seconds())]
-        else:
-            self._of_traces.append(message.failure)
-            self._regroup_and_report_findings()
 
     def _record_failures(self, found: Sequence[Deviation]) -> None:
         """Record the failures of one trace."""

@@ -19,13 +19,15 @@ from typing import Any, Final, NamedTuple
 from refjs.conform import vector
 from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
+from refjs.conform.clusters.comparison import Comparison
+from refjs.conform.clusters.servers import Processes
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.cluster_search import ClusterPlayer
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
 from refjs.conform.hunting.fatal import play_ignoring_differences
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm_difference
+from refjs.conform.hunting.on_clusters import ClusterCrashError
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import TargetError
@@ -44,6 +46,7 @@ from refjs.support.terminal import escape_control_chars
 
 UNREACHABLE: Final = 3
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"
+_COPIES: Final = 5
 _NEEDS_START: Final = (
     "This reproduction restarts or configures the server. Pass the command that starts it with --start."
 )
@@ -99,9 +102,11 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
 
 def run_reproduction_once(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     """Run a reproduction once. Raise ``TargetError`` if the server is unreachable at the start."""
-    if "cluster" in test:
+    if "vector" in test:
+        return _reproduce_vector(test, url, start)
+    if "cluster" in test or trace.needs_cluster(_decode_traces(test)[0]):
         return _reproduce_in_cluster(test, url, start)
-    return _reproduce_vector(test, url, start) if "vector" in test else _reproduce_trace(test, url, start)
+    return _reproduce_trace(test, url, start)
 
 
 def _repeat_with_control(
@@ -165,15 +170,56 @@ def _reproduce_in_cluster(test: Mapping[str, Any], url: str | None, start: str |
         return Attempt(Result.UNDECIDED, "This reproduction starts a cluster. Pass a command with {config} to --start.")
     with OwnedServer(start, url) as server:
         release = probe_version_and_features(link_factory(server.target), test.get("release")).checked_as
-    player = ClusterPlayer(start, profile(release), strict=bool(test.get("strict")))
-    found = player.replay(actions.cluster_trace_from_json(test["cluster"]))
-    if found is not None and found.fatal:
-        return Attempt(Result.SHOWN, describe_failure(found), found.log)
-    return _classify_reproduction_result(test, [] if found is None else [found], is_complete=False)
+    target = Target("", profile(release), strict=bool(test.get("strict")), commands=[start])
+    try:
+        return _replay_stored_actions(test, target) if "cluster" in test else _replay_on_cluster(test, target)
+    except ClusterCrashError as crash:
+        return Attempt(Result.SHOWN, str(crash), crash.log)
+
+
+def _replay_stored_actions(test: Mapping[str, Any], target: Target) -> Attempt:
+    """Play a cluster trace in the format of refjs 0.4.0. Only a difference after its last action counts."""
+    stored, found = actions.cluster_trace_from_json(test["cluster"]), list[Deviation]()
+    with closing(Processes(stored.layout, target.commands[0])) as servers:
+        servers.start_all_servers()
+        try:
+            for difference in Comparison(servers, target.profile, strict=target.strict).play(stored.actions):
+                found.append(failures.failure_from_cluster_diff(difference))
+                if list(symptom_of(found[-1])) == test["symptom"]:
+                    break
+        finally:
+            if (log := servers.group.crash_log()) is not None:
+                raise ClusterCrashError(log, (), is_control=False)
+    return _classify_reproduction_result(test, found, is_complete=False)
+
+
+def _replay_on_cluster(test: Mapping[str, Any], target: Target) -> Attempt:
+    """Play copies of a trace together, because many differences depend on which servers win the elections."""
+    traces, attempts = _decode_traces(test), list[Attempt]()
+
+    def play() -> Task[None]:
+        for finding in (yield Batch(traces if traces[1:] else traces * _COPIES, SLOWER)):
+            views = [] if finding is None else [finding._replace(mismatch=each) for each in finding.later]
+            case = Case("", "", (), traces[0])
+            found = [
+                one for each in (finding, *views) if each for one in failures.failures_from_trace_finding(each, case)
+            ]
+            attempts.append(_classify_reproduction_result(test, found, is_complete=test["symptom"][1] == "crash"))
+
+    with closing(target.make_scheduler(Need.CLUSTER)) as scheduler:
+        scheduler.run(iter([play()]))
+    shown = [each for each in attempts if each.result is Result.SHOWN]
+    if len(shown) == 1:
+        return Attempt(Result.UNDECIDED, f"Only one of {_COPIES} plays showed the difference. {shown[0].text}")
+    return shown[0] if shown else min(attempts)
+
+
+def _decode_traces(test: Mapping[str, Any]) -> list[trace.Trace]:
+    return [trace.decode(json.dumps(each)) for each in test.get("traces") or [test["trace"]]]
 
 
 def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
-    traces = [trace.decode(json.dumps(each)) for each in test.get("traces") or [test["trace"]]]
+    traces = _decode_traces(test)
     played, need = traces[0], Need(test.get("needs", ""))
     if any(map(trace.has_restarts, traces)) and start is None:
         return Attempt(Result.UNDECIDED, _NEEDS_START)

@@ -11,32 +11,39 @@ from random import Random
 from typing import Final, final
 
 from refjs.conform.families.needs import is_trace_applicable
+from refjs.conform.generator.clusters import draw_faults, generate_cluster_trace
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, Generated, generate_trace
+from refjs.conform.hunting.on_clusters import SHARING
 from refjs.conform.traces.builder import Case, has_message_or_id_expiry, has_pause
 from refjs.conform.traces.compare import Observations, normalize_recording
 from refjs.conform.traces.run import refjs_replies_or_error
-from refjs.conform.traces.trace import Restart, Trace, has_restarts, restarts_of, setups_of
+from refjs.conform.traces.trace import Restart, Trace, has_restarts, needs_cluster, restarts_of, setups_of
 from refjs.core.types.profile import DEFAULT, Profile
 
 BATCH: Final = 100
 """The number of consecutive traces with restarts that can share their restarts."""
+_PARTS: Final = 4
+"""The number of parts that traces for a standalone server can have."""
 _SIMILAR: Final = 3000
 """Traces whose durations differ by less than about this many ms run in the same batch."""
 
 
 @unique
 class Need(Enum):
-    """The extra capability that a test case needs, which is real time, server restarts or nothing."""
+    """The extra capability that a test case needs, which is real time, server restarts, a cluster or nothing."""
 
     NOTHING = ""
     TIME = "time"
     RESTARTS = "restart"
+    CLUSTER = "cluster"
 
     @property
     def description(self) -> str:
         """The words that tell these tests from the others, such as ``with restarts``."""
-        return {"": "without timers", "time": "with timers", "restart": "with restarts"}[self.value]
+        return {"": "without timers", "time": "with timers", "restart": "with restarts", "cluster": "on clusters"}[
+            self.value
+        ]
 
     @property
     def traces_for_a_pass(self) -> int:
@@ -44,14 +51,19 @@ class Need(Enum):
         return 100 if self is Need.NOTHING else 20
 
 
+STANDALONE: Final = (Need.NOTHING, Need.TIME, Need.RESTARTS)
+"""The needs for which there are generated cases as well as random traces."""
+
+
 @unique
 class Part(Enum):
-    """A part of the traces with restarts. Those traces mostly wait, so each part gets its own search and server."""
+    """A part of the traces with restarts or on clusters. Those mostly wait, so each part gets its own search."""
 
     ALL = ""
     STOPS = " that begin with a clean shutdown"
     KILLS = " that begin with a kill"
     SETUPS = " that configure the server"
+    FAULTS = " that disrupt servers"
 
     def includes_trace(self, trace: Trace) -> bool:
         """Return whether ``trace`` belongs to this part."""
@@ -63,7 +75,9 @@ class Part(Enum):
 
 
 def restart_or_timing_requirement(trace: Trace) -> Need:
-    """Return whether ``trace`` needs server restarts, real time or only requests."""
+    """Return whether ``trace`` needs a cluster, server restarts, real time or only requests."""
+    if needs_cluster(trace):
+        return Need.CLUSTER
     if has_restarts(trace):
         return Need.RESTARTS
     return Need.TIME if has_pause(trace) or has_message_or_id_expiry(trace) else Need.NOTHING
@@ -135,9 +149,21 @@ class RandomCases:
         self._latest: Generated | None = None
 
     def __iter__(self) -> Iterator[Case]:
+        return self._draw_cluster_cases() if self._need is Need.CLUSTER else self._draw_standalone_cases()
+
+    def _draw_cluster_cases(self) -> Iterator[Case]:
+        """Yield traces for clusters. The traces of a batch have the same server faults, if the part has any."""
+        for number in count():
+            chance = Random(f"{self._seed}/{number // SHARING}")  # noqa: S311 - not a secret
+            faults = draw_faults(chance) if self._part is Part.FAULTS else ()
+            own = -1 - 2 * number - bool(faults)
+            self._latest = generate_cluster_trace(self._seed, own, faults, self._lacking, self._profile)
+            yield Case("", "", (), self._latest.trace)
+
+    def _draw_standalone_cases(self) -> Iterator[Case]:
         for number in count():
             # Each search has its own numbers, so that no two of them begin their traces in the same way.
-            own = number * len(Need) * len(Part) + [*Need].index(self._need) * len(Part) + [*Part].index(self._part)
+            own = (number * len(STANDALONE) + STANDALONE.index(self._need)) * _PARTS + [*Part].index(self._part)
             self._latest = generate_trace(
                 self._seed, own, {**self._generator_options_for_batch(number // BATCH), **self._lacking}, self._profile
             )

@@ -16,10 +16,12 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.hunting.causes import Cause, Causes
+from refjs.conform.hunting.cluster_crashes import examine_crash
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
 from refjs.conform.hunting.fatal import CulpritShrinker, count_crashes, find_fatal_trace
+from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, build_generated_cases
+from refjs.conform.hunting.scripts import BATCH, STANDALONE, Need, Part, RandomCases, build_generated_cases
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
@@ -43,6 +45,7 @@ _RESERVE_IF_LONG: Final = 0.06
 _CRASH_SHARE: Final = 0.15
 _CRASH_SECONDS_MIN: Final = 90.0
 """Finding the cause of one crash may take this fraction of the search's time, or this many seconds if that is more."""
+_CLUSTER_CRASH_SECONDS_MIN: Final = 240.0
 _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
@@ -185,8 +188,10 @@ class Searcher:
         task = self._task
         try:
             with ExitStack() as stack:
-                server = stack.enter_context(OwnedServer(task.command, task.url or None)) if task.command else None
-                self._control = stack.enter_context(OwnedServer(task.control)) if task.control else None
+                server = None
+                if task.command and task.need is not Need.CLUSTER:
+                    server = stack.enter_context(OwnedServer(task.command, task.url or None))
+                    self._control = stack.enter_context(OwnedServer(task.control)) if task.control else None
                 self._run_search(server)
         except TargetError as error:
             self._send(Stopped(task.need, str(error)))
@@ -211,13 +216,15 @@ class Searcher:
         task, control = self._task, self._control.target if self._control else ""
         url = server.target if server else task.url
         target = Target(url, profile(task.release), strict=task.strict, control=control)
+        if task.need is Need.CLUSTER:
+            return target._replace(commands=[*filter(None, (task.command, task.control))])
         if server is None or task.need is not Need.RESTARTS:
             return target
         return target.with_owned_server(*filter(None, (server, self._control)))._replace(factors=RESTARTING)
 
     def _run_search(self, server: OwnedServer | None) -> None:
         task, target = self._task, self._make_target(server)
-        if not task.random_only:
+        if not task.random_only and task.need in STANDALONE:
             self._building = build_generated_cases(task.need, target.profile, task.seed, task.part)
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
@@ -257,6 +264,8 @@ class Searcher:
             self._done = self._done._replace(dropped=triage.dropped, **counts)  # type: ignore[arg-type]
             triage.report_unshrunk_findings()
             self._shrinker.close()
+            if task.need is Need.CLUSTER:  # The comparison owns the servers.
+                scheduler.close()
 
     def _filter_and_report_unsupported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
         """Yield the cases whose set-ups the server supports, and report the others as not tried."""
@@ -288,6 +297,14 @@ class Searcher:
         self, server: OwnedServer | None, target: Target, scheduler: Scheduler, error: TargetError
     ) -> Trace | None:
         """Report a crash of the server or the control, and return the trace that causes it, if one is found."""
+        if isinstance(error, ClusterCrashError):
+            scheduler.close()
+            return self._examine_crashed_cluster(target, error)
+        if target.commands:  # No server has crashed, but a cluster has not formed or recovered. New ones take over.
+            self._errors += 1
+            if not scheduler.played or self._errors >= _ERRORS:
+                raise error
+            return None
         is_alive = is_accepting_connections(target.url)
         if server is None or self._control is None:
             if self._control is not None and not self._control.answers():
@@ -307,16 +324,29 @@ class Searcher:
                 self._send(fatal)
             else:
                 self._shrinker.start_shrinking(culprit, lambda small: self._send(fatal._replace(trace=small)))
-        elif counts is not None and counts.candidate == counts.control:
-            self._send(Untried("The hunt skipped some traces that crash or hang both servers."))
-        elif log is not None:
-            text = f"The {'control' if is_alive else 'candidate'} crashed or hung once, and no trace repeated that."
-            self._send(Untried(f"{text} {' '.join(log.splitlines()[:2])}", is_doubt=not is_alive))
+        else:
+            self._report_unproven_crash(counts, log, is_control=is_alive)
         return culprit and culprit.original
 
-    def _limit_crash_search(self) -> Callable[[], bool]:
+    def _examine_crashed_cluster(self, target: Target, crash: ClusterCrashError) -> Trace | None:
+        """Report the crash of a cluster's server, and return the trace that causes it, if one is found."""
+        culprit, counts = examine_crash(target.commands, crash, self._limit_crash_search(_CLUSTER_CRASH_SECONDS_MIN))
+        if not self._task.control or (counts is not None and counts.is_proven):
+            self._send(Fatal(Need.CLUSTER, str(crash), culprit, crash.log, () if culprit else crash.suspects, counts))
+        else:
+            self._report_unproven_crash(counts, crash.log, is_control=crash.is_control)
+        return culprit
+
+    def _report_unproven_crash(self, counts: Counts | None, log: str | None, *, is_control: bool) -> None:
+        if counts is not None and counts.candidate == counts.control:
+            self._send(Untried("The hunt skipped some traces that crash or hang both servers."))
+        elif log is not None:
+            text = f"The {'control' if is_control else 'candidate'} crashed or hung once, and no trace repeated that."
+            self._send(Untried(f"{text} {' '.join(log.splitlines()[:2])}", is_doubt=not is_control))
+
+    def _limit_crash_search(self, least: float = _CRASH_SECONDS_MIN) -> Callable[[], bool]:
         """Return a function that tells when the search for the cause of a crash must end."""
-        until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, _CRASH_SECONDS_MIN)
+        until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, least)
         return lambda: self._is_timed_out_or_orphaned() or time.monotonic() > until
 
     def _report_crash_and_find_trace(

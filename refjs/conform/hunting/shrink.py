@@ -27,24 +27,33 @@ from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import Signature, difference_signature, has_symptom, is_read_only_or_refused
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Mismatch
+from refjs.conform.traces.moments import MOMENT
+from refjs.conform.traces.replication import add_counterparts, add_replicas
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import (
     REST,
     Connect,
     Disconnect,
+    Disrupt,
+    Operate,
     Request,
     Restart,
     Send,
     Step,
     Trace,
+    encode,
     has_restarts,
     is_server_config_step,
+    needs_cluster,
+    setups_of,
 )
 
 _PACE: Final = 15
 _SETTLE: Final = 300
 _KEPT: Final = ("name", "storage", "stream_name")
 """JSON fields that are never removed, because removing them would change what the trace tests."""
+_KEPT_IN_CLUSTERS: Final = ("num_replicas", "durable_name", "ack_wait")
+"""Without these, the replies would depend on the placement of a consumer or on the duration of an election."""
 
 _BACKGROUND: Final = re.compile(rb'"(mirror|sources|Nats-Schedule)":|"do":"send"')
 """Matches the steps whose effects a server completes after it has replied."""
@@ -77,12 +86,14 @@ def shrink_finding_trace(
     headers and pauses are removed from the remaining steps.
 
     Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
-    With ``is_urgent``, a trace with restarts is shrunk in fewer rounds, at the cost of more traces in each.
+    With ``is_urgent``, a slow trace is shrunk in fewer rounds, at the cost of more traces in each.
     ``contrast`` is that of the scheduler.
     """
     trace, symptom = finding.trace, difference_signature(finding)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
-    if steps and restart_or_timing_requirement(trace) is not Need.NOTHING:
+    if needs_cluster(trace):
+        finding = yield from _remove_cluster_steps(finding)
+    elif steps and restart_or_timing_requirement(trace) is not Need.NOTHING:
         (plain,) = yield from _play_versions([Trace(steps=steps, end=trace.end)], UNTIMED, symptom)
         if has_symptom(plain, symptom):
             small = yield from _shrink_at_speed(plain, UNTIMED)
@@ -92,6 +103,26 @@ def shrink_finding_trace(
     return (yield from _confirm_symptom(small, symptom, contrast)) or (
         yield from _confirm_symptom(trace, symptom, contrast)
     )
+
+
+def _remove_cluster_steps(finding: Finding) -> Task[Finding]:
+    """Try a trace without its slowest steps, and without those after the last cluster step before the difference."""
+    trace, symptom = finding.trace, difference_signature(finding)
+    lanes = [getattr(step, "lane", "") for step in trace.steps]
+    shown = lanes.index(finding.mismatch.lane) if finding.mismatch.lane in lanes else len(lanes)
+    operating = [index for index, step in enumerate(trace.steps) if isinstance(step, Operate | Disrupt)]
+    cut = next((index for index in operating if index > shown), len(lanes))
+    short = Trace(steps=trace.steps[:cut], end=trace.steps[cut - 1].at + _SETTLE)
+    versions = [
+        _apply_edits(short, [_Edit(index, _STEP) for index, step in enumerate(short.steps) if isinstance(step, kinds)])
+        for kinds in ((Operate, Disrupt), (Disrupt,), ())
+    ]
+    for at, version in enumerate(versions):
+        if version.steps != trace.steps and version not in versions[:at]:
+            (found,) = yield from _play_versions([version], URGENT, symptom)
+            if has_symptom(found, symptom):
+                return found
+    return finding
 
 
 def _confirm_symptom(trace: Trace, symptom: Signature, contrast: Contrast | None) -> Task[Finding | None]:
@@ -126,9 +157,8 @@ def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -
         size = None
         while size != _trace_size_sort_key(small.trace):
             size = _trace_size_sort_key(small.trace)
-            attempt = (
-                _apply_edits_in_two_rounds if has_restarts(small.trace) and is_urgent else _apply_edits_keeping_symptom
-            )
+            is_slow = has_restarts(small.trace) or needs_cluster(small.trace)
+            attempt = _apply_edits_in_two_rounds if is_slow and is_urgent else _apply_edits_keeping_symptom
             small = yield from attempt(small, symptom, list(choose(small.trace)), speed)
     return small.trace
 
@@ -190,9 +220,9 @@ def _apply_edits_in_two_rounds(
 ) -> Task[Finding]:
     """Apply many of the edits after which the server still shows the same difference, in only two rounds.
 
-    A round with a restart takes seconds, however many traces it has. The first round therefore tries groups of
-    edits of several sizes. Of the groups that kept the difference, the second round tries the first two together, the
-    first three together, and so on.
+    A round with a restart or an election takes seconds, however many traces it has. The first round therefore tries
+    groups of edits of several sizes. Of the groups that kept the difference, the second round tries the first two
+    together, the first three together, and so on.
     """
     if not edits:
         return finding
@@ -223,14 +253,15 @@ def _generate_step_removal_edits(trace: Trace) -> Iterator[_Edit]:
         for index in reversed(range(len(trace.steps)))
         if not is_server_config_step(trace.steps[index])
     )
-    if any(map(is_server_config_step, trace.steps)) and not any(step.account for step in trace.steps):
+    if setups_of(trace) and not any(step.account for step in trace.steps):
         yield _Edit(-1, _SETUPS)
 
 
 def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:
+    kept = _KEPT_IN_CLUSTERS if needs_cluster(trace) else ()
     for index, step in enumerate(trace.steps):
         before = trace.steps[index - 1].at if index else 0
-        if step.at - before > _PACE:
+        if step.at - before > _PACE and not needs_cluster(trace):
             yield _Edit(index, _GAP)
         if isinstance(step, Request):
             if step.repeat > 1:
@@ -238,7 +269,8 @@ def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:
             if step.copies > 1:
                 yield _Edit(index, _COPIES)
             yield from (_Edit(index, _HEADER, (name,)) for name in step.headers)
-            yield from (_Edit(index, _KEY, path) for path in _removable_json_paths(step.json))
+            paths = (path for path in _removable_json_paths(step.json) if path[-1] not in kept)
+            yield from (_Edit(index, _KEY, path) for path in paths)
     if any(step.client for step in trace.steps) and not any(isinstance(step, _OF_CLIENTS) for step in trace.steps):
         yield _Edit(-1, _CLIENTS)
     if trace.steps and trace.end > trace.steps[-1].at + _SETTLE:
@@ -255,7 +287,10 @@ def _removable_json_paths(value: Json) -> Iterator[tuple[str, ...]]:
 
 def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
     dropped = _exclude_needed_waits_from_drops(trace, {edit.at for edit in edits if edit.kind == _STEP})
+    dropped = add_counterparts(trace.steps, dropped)
     gaps = {edit.at for edit in edits if edit.kind == _GAP}
+    if needs_cluster(trace) and not MOMENT.search(encode(trace)):  # A cluster plays a trace without its pauses.
+        gaps = {index for index, step in enumerate(trace.steps) if not getattr(step, "lane", "").startswith(REST)}
     steps: list[Step] = []
     earlier = last = 0
     is_plain = any(edit.kind == _SETUPS for edit in edits)
@@ -263,6 +298,8 @@ def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
     for index, step in enumerate(trace.steps):
         if index in gaps:
             earlier += max(step.at - last - _PACE, 0)
+        if index in dropped and index in gaps and needs_cluster(trace):
+            earlier += min(step.at - last, _PACE)
         last = step.at
         if index not in dropped:
             parts = [edit for edit in edits if edit.at == index]
@@ -271,7 +308,8 @@ def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
             steps.append(_apply_edits_to_step(kept, parts))
     if len(trace.steps) in gaps:
         earlier += trace.end - last - _SETTLE
-    return Trace(steps=steps, end=trace.end - earlier)
+    edited = Trace(steps=steps, end=trace.end - earlier)
+    return add_replicas(edited) if needs_cluster(edited) else edited
 
 
 def _exclude_needed_waits_from_drops(trace: Trace, dropped: set[int]) -> set[int]:

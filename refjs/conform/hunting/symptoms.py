@@ -16,7 +16,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.player import is_answered_immediately
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import REST, Ack, Connect, Request, Restart, Step, Subscribe, Trace
+from refjs.conform.traces.trace import REST, Ack, Connect, Disrupt, Operate, Request, Restart, Step, Subscribe, Trace
 
 _ANSWERED: Final = 300
 """The time in milliseconds within which a server is assumed to answer a non-blocking request on any machine."""
@@ -58,6 +58,8 @@ def has_symptom(finding: Finding | None, symptom: Signature) -> TypeGuard[Findin
 def truncate_after_difference(finding: Finding) -> Finding:
     """Truncate a finding's trace after the request that differed, if that request gets an immediate response."""
     steps, step = finding.trace.steps, find_step_by_lane(finding.trace, finding.mismatch.lane)
+    if isinstance(step, Operate | Disrupt):
+        return finding._replace(trace=Trace(steps=steps[: steps.index(step) + 1], end=step.at + _ANSWERED))
     if not isinstance(step, Request) or not (
         is_answered_immediately(step.subject) or short_step_name(step) in {PUBLISH, _DIRECT_GET}
     ):
@@ -113,6 +115,10 @@ def short_step_name(step: Step) -> str:
             return f"ack {step.text.partition(' ')[0] or 'empty'}"
         case Restart():
             return "kill" if step.kill else "restart"
+        case Operate():
+            return "consumer lead" if step.consumer else step.action
+        case Disrupt():
+            return f"server {step.fault}"
         case _:
             return type(step).__name__.lower()
 

@@ -51,6 +51,9 @@ _CREATED: Final = "created"
 _ECHOED_TIMES: Final = (".opt_start_time", ".pause_until")
 """The times that come from a request. nats-server repeats their UTC offset, and refjs converts them to UTC."""
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
+_OF_PLACEMENT: Final = ("cluster", "alternates", "num_replicas", "last_active")
+_OF_LEADERS: Final = re.compile(r"\$JS\.EVENT\.ADVISORY\.CONSUMER\.(LEADER_ELECTED|QUORUM_LOST|CREATED|PAUSE)\.")
+"""Matches the advisories that a new leader or a new replica may send or repeat."""
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d+) ?([^\r]*)(.*)", re.DOTALL)
 _MOMENT: Final = re.compile(r"@(-?\d+)")
 _ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
@@ -94,6 +97,8 @@ def normalize_recording(recording: Recording) -> Observations:
         name = f"{lane.partition(MEMBER)[0]}{MEMBER}0" if MEMBER in lane else lane
         lanes.setdefault(name, []).extend([_normalize_received_message(each, recording) for each in heard])
     for lane, described in lanes.items():
+        if recording.is_clustered:
+            described[:] = [each for each in described if not _OF_LEADERS.match(_get_message_subject(each))]
         if lane.startswith(UNORDERED):
             # Equal messages are ordered by arrival, because different members of a queue group may have received them.
             described.sort(key=lambda each: (serialize_without_times(each), arrival_time_ms(each) or 0))
@@ -102,10 +107,9 @@ def normalize_recording(recording: Recording) -> Observations:
     return lanes
 
 
-def has_expected_messages(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
-    """Return whether the request or subscription ``lane`` received the ``expected`` messages, ignoring all times."""
-    heard = [_normalize_received_message(each, recording) for each in recording.lanes.get(lane, ())]
-    return _compare(list(expected), heard, "", ANY_TIME, strict=False) is None
+def normalize_lane(recording: Recording, lane: str) -> Observations:
+    """Return the normalised messages of only the request or subscription ``lane``."""
+    return {lane: [_normalize_received_message(each, recording) for each in recording.lanes.get(lane, ())]}
 
 
 def json_body_of(described: Json) -> dict[str, Json]:
@@ -249,7 +253,18 @@ def _normalize_payload(message: MsgReceived, recording: Recording) -> dict[str, 
         noise(value)
     _account_usage(value, is_shared=not recording.has_accounts)
     _decode_msg_get(value, recording)
+    if recording.is_clustered and imitation.is_api_response(value):
+        value = _drop_placement(value)
     return {"json": value}
+
+
+def _drop_placement(value: Json) -> Json:
+    """Remove the fields that depend on the servers of a stream or a consumer. ``Operate`` steps check those servers."""
+    if isinstance(value, list):
+        return [_drop_placement(each) for each in value]
+    if isinstance(value, dict):
+        return {name: _drop_placement(each) for name, each in value.items() if name not in _OF_PLACEMENT}
+    return value
 
 
 def _decode_msg_get(value: dict[str, Json], recording: Recording) -> None:

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import ANY_TIME, Observations, has_expected_messages
+from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observations, normalize_lane
+from refjs.conform.traces.normalize import said
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.stage import Performer
 from refjs.conform.traces.trace import REST, Request, Trace
@@ -21,6 +22,9 @@ from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 _GAP_MAX: Final = SECOND
 _POLL: Final = 8 * MILLISECOND
 """The initial interval for polling a server until its state matches the state of refjs."""
+_INFO: Final = "info"
+_PULL: Final = "pull"
+"""The prefixes of the names that random traces give those requests."""
 
 
 class Patience(NamedTuple):
@@ -29,6 +33,10 @@ class Patience(NamedTuple):
     silence: Nanos
     timeout: Nanos
     pause: Nanos = 0
+    reply: Nanos = 0
+    """If it is longer than ``timeout``, the wait for a step's own reply, which a cluster may send after an election."""
+    catch_up: Nanos = 0
+    """How long an info request is repeated until it matches, because a replica may apply a change a moment later."""
 
 
 @final
@@ -42,7 +50,7 @@ class Pace(Performer):
 
     def __init__(self, trace: Trace, prefix: str, expected: Observations, patience: Patience) -> None:
         self.player = Player(trace, prefix, in_lockstep=True)
-        silence, timeout, self._pause = patience
+        silence, timeout, self._pause, self._reply, self._catch_up = patience
         self._answered: Nanos | None = None
         """The time at which the previous step had all its responses."""
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
@@ -66,21 +74,28 @@ class Pace(Performer):
         self._asked: Nanos = 0
         self._gap = _POLL
         """The delay before a polling request is repeated. The delay doubles after each attempt."""
-        self._timeout = timeout
+        self._timeout = max(timeout, self._reply)
 
     def next_bytes_to_send(self, now: Nanos) -> bytes:
         return self._start_next_step(now) if self._can_advance(now) else self._repeat_poll_if_due(now)
 
     def _can_advance(self, now: Nanos) -> bool:
         """Return whether the previous step has received its responses or has timed out."""
-        timeout = self._timeout if self._asks else self._longest
-        if now >= self._since + (timeout if self._is_waiting() else self._silence):
+        if now >= self._since + (self._choose_timeout() if self._is_waiting() else self._silence):
             return True
         hurries = bool(self._awaited) and 0 < self._next < len(self._lanes) and not self._next_step_needs_idle()
         if not hurries or self._is_waiting():
             return False
         self._answered = self._answered or now
         return now >= self._answered + self._pause
+
+    def _choose_timeout(self) -> Nanos:
+        own = self._lanes[self._next - 1]
+        if self._reply and own in self._lanes_missing_messages() and not own.startswith(_PULL):
+            return self._reply
+        if self._asks:
+            return self._timeout if self._asks.startswith(REST) else self._catch_up
+        return self._longest
 
     def _next_step_needs_idle(self) -> bool:
         """Return whether the next step waits for the server to become idle, and so must not be sent early."""
@@ -96,7 +111,10 @@ class Pace(Performer):
         The result is cached, so each response is compared only once.
         """
         if self._rests is None and self.player.recording.lanes[self._asks]:
-            self._rests = has_expected_messages(self.player.recording, self._asks, self._expected.get(self._asks, ()))
+            expected = {self._asks: self._expected.get(self._asks, [])}
+            lanes = [expected, normalize_lane(self.player.recording, self._asks)]
+            ours, theirs = map(said, lanes) if self._catch_up else lanes
+            self._rests = compare_observations(ours, theirs, ANY_TIME, strict=False) is None
         return self._rests is True
 
     def _repeat_poll_if_due(self, now: Nanos) -> bytes:
@@ -115,8 +133,8 @@ class Pace(Performer):
         subscription, later steps therefore do not wait for its messages. After a polling request has timed out, later
         polling requests get only a short timeout.
         """
-        if self._asks and self._is_waiting():
-            self._timeout = max(self._silence, _POLL)
+        if self._asks.startswith(REST) and self._is_waiting():
+            self._timeout = max(self._silence, _POLL, self._catch_up)
         self._since = self._asked = now
         self._answered = None
         self._asks, self._rests, self._gap = "", None, _POLL
@@ -128,7 +146,8 @@ class Pace(Performer):
         lane = self._lanes[self._next]
         self._next += 1
         data = self.player.start_next_step(now)
-        if data and lane.startswith(REST):  # A client whose connection is closed sends nothing, so it cannot poll.
+        polls = lane.startswith(REST) or (self._catch_up and lane.startswith(_INFO))
+        if data and polls:  # A client whose connection is closed sends nothing, so it cannot poll.
             self._asks = lane
         return data
 

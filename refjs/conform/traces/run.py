@@ -14,6 +14,7 @@ from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
+from refjs.conform.traces.replication import remove_replicas
 from refjs.conform.traces.setup import Setup, jetstream_server_limits, security_config_of
 from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts
 from refjs.core.broker.broker import Broker
@@ -84,7 +85,7 @@ def raw_refjs_recording(trace: Trace, prefix: str, profile: Profile = DEFAULT) -
     ``prefix`` replaces the ``%`` placeholder in the trace's names and subjects.
     """
     server = LocalServer(profile, has_disk=has_restarts(trace))
-    (recording,) = play(server.link, [trace], [prefix], restart=server.restart)
+    (recording,) = play(server.link, [remove_replicas(trace)], [prefix], restart=server.restart)
     server.broker.check_invariants()
     return recording
 

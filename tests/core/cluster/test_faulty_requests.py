@@ -7,11 +7,57 @@ from typing import Final
 
 import pytest
 
-from refjs.conform.generator.faulty_requests import REQUESTS
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.jetstream.api import api_service
 from refjs.core.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
 
+_UNKNOWN: Final = "X"
+"""A name that no stream, consumer, server or account has."""
+_PEER: Final = {"peer": _UNKNOWN}
+_CONFIG: Final = {"name": _UNKNOWN, "max_age": -1}
+_CONSUMER: Final = {"stream_name": _UNKNOWN, "config": {"durable_name": _UNKNOWN, "ack_wait": -1}}
+_OFFSET: Final = {"offset": "x"}
+_PLACEMENT: Final = {"placement": {"cluster": _UNKNOWN}}
+
+REQUESTS: Final[dict[str, object]] = {
+    "INFO": None,
+    "STREAM.CREATE.{stream}": _CONFIG,
+    "STREAM.UPDATE.{stream}": _CONFIG,
+    "STREAM.RESTORE.{stream}": {"config": _CONFIG, "state": {}},
+    "STREAM.DELETE.{stream}": {"seq": 1},
+    "STREAM.NAMES": {"subject": "S", "offset": 1},
+    "STREAM.LIST": _OFFSET,
+    "STREAM.INFO.{stream}": {"subjects_filter": ">"},
+    "STREAM.PURGE.{stream}": {"seq": 1, "keep": 1},
+    "STREAM.SNAPSHOT.{stream}": {"deliver_subject": "a..b"},
+    "STREAM.MSG.GET.{stream}": {"seq": 1, "last_by_subj": "S"},
+    "STREAM.MSG.DELETE.{stream}": {"seq": 1000},
+    "STREAM.LEADER.STEPDOWN.{stream}": _PLACEMENT,
+    "STREAM.PEER.REMOVE.{stream}": _PEER,
+    "STREAM.PEER.EVACUATE.{stream}": _PEER,
+    "STREAM.CANCEL_MOVE.{stream}": None,
+    "CONSUMER.CREATE.{stream}.{consumer}": _CONSUMER,
+    "CONSUMER.DURABLE.CREATE.{stream}.{consumer}": _CONSUMER,
+    "CONSUMER.NAMES.{stream}": {"offset": 1},
+    "CONSUMER.LIST.{stream}": _OFFSET,
+    "CONSUMER.INFO.{stream}.{consumer}": {"seq": 1},
+    "CONSUMER.DELETE.{stream}.{consumer}": {"seq": 1},
+    "CONSUMER.PAUSE.{stream}.{consumer}": {"pause_until": 7},
+    "CONSUMER.UNPIN.{stream}.{consumer}": {"group": _UNKNOWN},
+    "CONSUMER.RESET.{stream}.{consumer}": {"seq": -1},
+    "CONSUMER.LEADER.STEPDOWN.{stream}.{consumer}": _PLACEMENT,
+    "CONSUMER.PEER.REMOVE.{stream}.{consumer}": _PEER,
+    "CONSUMER.PEER.EVACUATE.{stream}.{consumer}": _PEER,
+    "META.LEADER.STEPDOWN": _PLACEMENT,
+    "META.RESCUE": {"quorum_needed": 99},
+    "SERVER.REMOVE": _PEER,
+    "SERVER.EVACUATE": _PEER,
+    "ACCOUNT.PURGE.{account}": None,
+    "ACCOUNT.STREAM.MOVE.{account}.{stream}": {"server": _UNKNOWN},
+    "ACCOUNT.STREAM.CANCEL_MOVE.{account}.{stream}": None,
+}
+"""Each endpoint, with a body that is valid JSON and changes nothing."""
 SECURITY: Final = SecurityConfig(
     (
         AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits()),
@@ -89,3 +135,9 @@ def test_a_step_down_of_an_r1_consumer_succeeds_and_keeps_the_stream_leader(plac
 def test_an_unpin_of_a_missing_consumer_is_refused_before_its_body_is_read(net: ClusterNet) -> None:
     """A standalone server reports the missing body instead."""
     assert net.connect("n1", "a").api("CONSUMER.UNPIN.S.X")["error"]["err_code"] == 10014
+
+
+def test_faulty_request_table_covers_every_api_endpoint() -> None:
+    """The table of faulty requests covers every endpoint, including those of the system account."""
+    served = {".".join(each.words) for each in (*api_service._FOR_META, *api_service._FOR_STREAM)}
+    assert served <= {each.partition(".{")[0] for each in REQUESTS}

@@ -1,0 +1,57 @@
+"""Finds the trace that crashed a server of a cluster. Every attempt starts a new cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from functools import partial
+
+from refjs.conform.control_counts import Counts, Side
+from refjs.conform.hunting.comparisons import Target
+from refjs.conform.hunting.fatal import bisect_to_fatal_trace
+from refjs.conform.hunting.on_clusters import ClusterCrashError
+from refjs.conform.hunting.scheduler import Batch, Task
+from refjs.conform.hunting.scripts import Need
+from refjs.conform.hunting.shrink import shrink_while_failing
+from refjs.conform.link import TargetError
+from refjs.conform.traces.trace import Trace
+
+
+def find_crash_log(command: str, traces: Sequence[Trace], is_over: Callable[[], bool] = lambda: False) -> str | None:
+    """Play ``traces`` on a cluster that ``command`` starts. Return the output of a server that crashes, or None."""
+
+    def play_once() -> Task[None]:
+        yield Batch(traces)
+
+    with closing(Target("", commands=[command]).make_scheduler(Need.CLUSTER)) as scheduler:
+        try:
+            scheduler.run(iter([play_once()]), is_over)
+        except ClusterCrashError as crash:
+            return crash.log
+    return None
+
+
+def examine_crash(
+    commands: Sequence[str], crash: ClusterCrashError, is_over: Callable[[], bool]
+) -> tuple[Trace | None, Counts | None]:
+    """Return the smallest trace that repeats a crash, if there is one, and its counts if there is a control."""
+
+    def crashes(command: str, traces: Sequence[Trace]) -> bool:
+        with suppress(TargetError):
+            return not is_over() and find_crash_log(command, traces, is_over) is not None
+        return False
+
+    crashed = commands[crash.is_control]
+    culprit = bisect_to_fatal_trace(crash.suspects, partial(crashes, crashed))
+    if culprit is None:
+        return None, None
+    counts = Counts(Side.CANDIDATE if crash.is_control else Side.CONTROL, 0, 0, 0) if commands[1:] else None
+    with ThreadPoolExecutor(len(commands)) as pool:
+        while counts is not None and (not counts.rounds or counts.needs_round):
+            plays = pool.map(partial(crashes, traces=[culprit]), commands)
+            on_candidate, on_control = (each != counts.is_fix for each in plays)
+            counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
+    if counts is None or (counts.is_proven and not counts.is_fix):
+        culprit = shrink_while_failing(culprit, lambda trace: crashes(crashed, [trace]))
+    return culprit, counts

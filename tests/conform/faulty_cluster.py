@@ -1,0 +1,40 @@
+"""Runs ``refjs`` with a fault that shows only in a cluster. The first argument names the fault."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from typing import Final
+
+from refjs.cli.main import main
+from refjs.core.jetstream.streams.stream_host import StreamHost
+
+
+def forget_delivery_counts(host: StreamHost) -> None:
+    for consumer in host.replica.consumers.values():
+        consumer.deliveries.clear()
+
+
+def crash_after_redelivery(host: StreamHost) -> None:
+    if any(consumer.deliveries for consumer in host.replica.consumers.values()):
+        os._exit(70)
+
+
+FAULTS: Final = {each.__name__: each for each in (forget_delivery_counts, crash_after_redelivery)}
+"""What a server does when it becomes the leader of a stream and its consumers."""
+
+
+def plant(fault: Callable[[StreamHost], None]) -> None:
+    start_serving = StreamHost._start_serving
+
+    def start_serving_with_fault(host: StreamHost) -> None:
+        fault(host)
+        start_serving(host)
+
+    setattr(StreamHost, start_serving.__name__, start_serving_with_fault)
+
+
+if __name__ == "__main__":
+    plant(FAULTS[sys.argv.pop(1)])
+    sys.exit(main())
