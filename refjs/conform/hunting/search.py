@@ -36,6 +36,8 @@ from refjs.core.types.profile import profile
 
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
+_FAILED_STARTS: Final = 3
+"""A search gives up sooner if none of its clusters has ever formed."""
 _RESERVE: Final = 0.15
 """The fraction of its time that a short search reserves for confirming and shrinking its last differences."""
 _RESERVE_SECONDS: Final = 40.0
@@ -302,7 +304,7 @@ class Searcher:
             return self._examine_crashed_cluster(target, error)
         if target.commands:  # No server has crashed, but a cluster has not formed or recovered. New ones take over.
             self._errors += 1
-            if not scheduler.played or self._errors >= _ERRORS:
+            if self._errors >= (_ERRORS if scheduler.played else _FAILED_STARTS):
                 raise error
             return None
         is_alive = is_accepting_connections(target.url)

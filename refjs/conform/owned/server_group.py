@@ -31,8 +31,11 @@ class ServerGroup:
     @classmethod
     def for_cluster(cls, command: str, names: Sequence[str], url: str | None = None) -> Self:
         """Return stopped servers that form a cluster when they start. The arguments are those of ``OwnedServer``."""
-        group = cls({name: OwnedServer(command, url, name=name) for name in names})
-        for name, server in group.servers.items():
+        group = cls({})
+        for name in names:
+            # The reservation keeps other processes off the client port before the first start, and while it is down.
+            own_url = url or f"nats://{group.wiring.get_address(name, 'clients')}"
+            server = group.servers[name] = OwnedServer(command, own_url, name=name)
             routes = group.wiring.list_routes(each for each in names if each != name)
             # Adapters expect the host and the port as separate settings.
             server.join({"name": CLUSTER, "host": HOST, "port": group.wiring.get_port(name), "routes": routes})
