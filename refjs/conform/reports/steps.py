@@ -206,6 +206,8 @@ def _describe_step(step: Step) -> str:
                 if step.setup
                 else action
             )
+        case FormCluster() | Operate() | Disrupt():
+            return describe_cluster_step(step)
         case _:
             assert_never(step)
 
