@@ -16,7 +16,21 @@ from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.reports.steps import describe_connection_step
 from refjs.conform.traces.compare import Mismatch, Observations, arrival_time_ms, json_body_of
-from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.trace import (
+    MARK,
+    Ack,
+    Confirm,
+    Disrupt,
+    FormCluster,
+    Operate,
+    Request,
+    Restart,
+    Step,
+    Subscribe,
+    Trace,
+    Unsubscribe,
+    describe_cluster_step,
+)
 from refjs.core.subject.grammar import matches
 from sim.clients.scripts import Script, is_randomly_generated, scripts_matching_name
 from sim.plans.actions import Play
@@ -189,6 +203,8 @@ def describe_step(step: Step) -> str:
             words = "reply to the flow control request"
         case Restart():
             words = "restart the server"
+        case FormCluster() | Operate() | Disrupt():
+            words = describe_cluster_step(step)
         case _:
             words = describe_connection_step(step)
     return truncate_for_quote(normalize_unique_prefix(words).strip())

@@ -28,11 +28,14 @@ def embed_traces(action: Action, folder: Path) -> Action:
 
 def read_trace(path: Path) -> dict[str, object]:
     """Return the trace in a file as plain data. Raise ``BadTraceError`` if the file is unreadable or invalid."""
-    from refjs.conform.traces.trace import TraceError, encode, read  # noqa: PLC0415 - few plans need refjs.conform
+    from refjs.conform.traces import trace  # noqa: PLC0415 - few plans need refjs.conform
 
     try:
-        return msgspec.json.decode(encode(read(path)), type=dict[str, object])
-    except TraceError as error:
+        saved = trace.read(path)
+    except trace.TraceError as error:
         raise BadTraceError(str(error).removesuffix(".")) from error
     except ValueError as error:  # The path contains a null character.
         raise BadTraceError(f"{str(path)!r} is not a valid path") from error
+    if trace.needs_cluster(saved):
+        raise BadTraceError(f"{path} operates a real cluster; remove those steps, and add faults to the plan instead")
+    return msgspec.json.decode(trace.encode(saved), type=dict[str, object])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import subprocess
 import sys
 from contextlib import closing
 from functools import cache
@@ -203,3 +204,12 @@ def test_clustering_hunt_runs_without_internal_errors(tmp_path: Path, capsys: py
     main(["conform", "hunt", "--start", start, *options])
     assert " on clusters." in capsys.readouterr().out
     assert json.loads(report.read_text())["internal_errors"] == []
+
+
+@pytest.mark.parametrize("command", ["conform trace --against nats://127.0.0.1:1", "sim run --trace"])
+def test_command_for_one_server_refuses_a_trace_that_operates_a_cluster(command: str, tmp_path: Path) -> None:
+    """The command would otherwise skip those steps, or fail with an internal error."""
+    (path := tmp_path / "trace.json").write_text('{"end": 1, "steps": [{"do": "cluster", "at": 0}]}')
+    words = [sys.executable, "-m", "refjs", *command.split(), str(path)]
+    ran = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert (ran.returncode, "operates a" in ran.stderr) == (2, True)

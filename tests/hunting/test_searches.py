@@ -132,9 +132,9 @@ def test_duplicate_crashes_are_shrunk_in_background_and_reported_once() -> None:
     """The second trace has all features of the first one's shrunk form."""
     steps = [Request(at=0, subject="a"), Request(at=1, lane="a", subject="$JS.API.INFO")]
     trace, reported = Trace(steps=steps, end=9), list[Trace]()
-    shrinker = CulpritShrinker(f"{sys.executable} -m tests.hunting.ending_server {{port}}", "", lambda: False)
+    shrinker, command = CulpritShrinker(lambda: False), f"{sys.executable} -m tests.hunting.ending_server {{port}}"
     for _ in range(2):
-        shrinker.start_shrinking(Culprit(trace, play_ignoring_differences, trace), reported.append)
+        shrinker.start_shrinking(Culprit(trace, play_ignoring_differences, trace), command, "", reported.append)
     until = time.monotonic() + 60
     while not reported and time.monotonic() < until:
         time.sleep(0.05)

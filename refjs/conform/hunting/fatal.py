@@ -45,6 +45,14 @@ class Culprit(NamedTuple):
             self.trace, lambda trace: not is_over() and _play_and_detect_crash(server, self.play, [trace])
         )
 
+    def read_crash_log(self, server: OwnedServer) -> str | None:
+        """Play the trace, and return the output of its own crash. Another trace may have caused the first one."""
+        with suppress(TargetError):
+            self.play(Target(server.target).with_owned_server(server), [self.trace])
+        log = server.crash_log()
+        server.reset()
+        return log
+
 
 def count_crashes(culprit: Culprit, candidate: OwnedServer, control: OwnedServer, side: Side) -> Counts:
     """Play a trace that has crashed one server on both in rounds. ``side`` is the server that did not crash."""
@@ -88,26 +96,25 @@ def find_minimal_fatal_trace(
 class CulpritShrinker:
     """Shrinks culprits one at a time on a server of its own. That takes many restarts, and the search goes on."""
 
-    def __init__(self, command: str, url: str, is_over: Callable[[], bool]) -> None:
-        self._start = partial(OwnedServer, command, url or None)
+    def __init__(self, is_over: Callable[[], bool]) -> None:
         self._is_over = is_over
         self._is_closed = False
         self._pool = ThreadPoolExecutor(1)
         self._jobs: deque[tuple[Future[Trace | None], Callable[[Trace], None]]] = deque()
         self._known: list[frozenset[str]] = []
 
-    def start_shrinking(self, culprit: Culprit, report: Callable[[Trace], None]) -> None:
-        """Shrink ``culprit``. A later call of ``report_shrunk_traces`` passes the result to ``report``."""
-        self._jobs.append((self._pool.submit(self._shrink_fatal_trace, culprit), report))
+    def start_shrinking(self, culprit: Culprit, command: str, url: str, report: Callable[[Trace], None]) -> None:
+        """Shrink ``culprit`` on a server of ``command``. ``report_shrunk_traces`` passes the result to ``report``."""
+        self._jobs.append((self._pool.submit(self._shrink_fatal_trace, culprit, command, url), report))
 
     def skip_similar_culprits(self, fatal: Trace) -> None:
         """Do not shrink or report the culprits that have all features of the shrunk trace ``fatal``."""
         self._known.append(features_of_steps(fatal.steps))
 
-    def _shrink_fatal_trace(self, culprit: Culprit) -> Trace | None:
+    def _shrink_fatal_trace(self, culprit: Culprit, command: str, url: str) -> Trace | None:
         if any(map(features_of_steps(culprit.trace.steps).issuperset, self._known)):
             return None
-        with suppress(TargetError), self._start() as server:
+        with suppress(TargetError), OwnedServer(command, url or None) as server:
             small = culprit.shrink(server, lambda: self._is_closed or self._is_over())
             self.skip_similar_culprits(small)
             return small

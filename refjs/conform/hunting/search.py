@@ -178,7 +178,7 @@ class Searcher:
         self._parent = os.getppid()
         self._began = time.monotonic()
         self._causes = Causes()
-        self._shrinker = CulpritShrinker(task.command, task.url, self._is_timed_out_or_orphaned)
+        self._shrinker = CulpritShrinker(self._is_timed_out_or_orphaned)
         self._generated: deque[Case] = deque()
         self._building: Iterator[Sequence[Case]] | None = None
         self._errors = 0
@@ -321,11 +321,14 @@ class Searcher:
             each.reset()
         counts = None if culprit is None else count_crashes(culprit, server, self._control, side)
         if culprit is not None and counts is not None and counts.is_proven:
-            fatal = Fatal(self._task.need, str(error), culprit.trace, log or "", counts=counts)
-            if counts.is_fix or not server.takes_address:
-                self._send(fatal)
-            else:
-                self._shrinker.start_shrinking(culprit, lambda small: self._send(fatal._replace(trace=small)))
+            task, log = self._task, culprit.read_crash_log(crashed) or log or ""
+
+            def report(fatal: Trace) -> None:
+                scheduler.skip_similar_to_crash(fatal)
+                self._send(Fatal(task.need, str(error), fatal, log or "", counts=counts))
+
+            command, url = (task.control, "") if counts.is_fix else (task.command, task.url)
+            self._shrinker.start_shrinking(culprit, command, url, report)
         else:
             self._report_unproven_crash(counts, log, is_control=is_alive)
         return culprit and culprit.original
@@ -373,8 +376,9 @@ class Searcher:
                 self._send(Fatal(need, str(error), None, log, running))
         if culprit is None:
             return None
+        log = culprit.read_crash_log(server) or log
         if server.takes_address:
-            self._shrinker.start_shrinking(culprit, report)
+            self._shrinker.start_shrinking(culprit, self._task.command, self._task.url, report)
         else:  # The start command can run only one server at a time.
             report(culprit.shrink(server, is_over))
         return culprit.original

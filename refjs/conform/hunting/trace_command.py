@@ -132,6 +132,8 @@ def _build_trace_source_from_args(args: argparse.Namespace) -> tuple[Source, int
     """Return the function that produces each trace, and the number of traces."""
     if args.file is not None:
         saved = trace.read(args.file)
+        if trace.needs_cluster(saved):
+            raise TraceError(f"{args.file} operates a cluster: run the reproduction of its finding with --start.")
         if has_restarts(saved) and args.restarts is None:
             raise TraceError(f"{args.file} restarts the server: pass the command that starts it with --restarts.")
         return lambda _: saved, 1

@@ -197,8 +197,8 @@ def _describe_step(step: Step) -> str:
         case Ack():
             which = f"delivery {step.nth + 1}" if step.consumer and step.nth >= 0 else "a delivery"
             return f"reply {describe_value(step.text or '+ACK')} to {which}"
-        case Confirm() | FormCluster() | Operate() | Disrupt():
-            return "reply to the flow control request" if isinstance(step, Confirm) else describe_cluster_step(step)
+        case Confirm():
+            return "reply to the flow control request"
         case Restart():
             action = "kill the server and start it again" if step.kill else "restart the server"
             return (

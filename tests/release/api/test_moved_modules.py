@@ -20,6 +20,10 @@ from tests.support.released_refjs import check_out
 from tests.tools.tidy import ROOT
 
 _DELETED: Final = [
+    "refjs.conform.generator.faulty_requests",
+    "refjs.conform.generator.operators",
+    "refjs.conform.hunting.cluster_search",
+    "refjs.conform.hunting.known_bugs",
     "refjs.conform.reports.as_client_program",
     "refjs.conform.traces.recovery",
     "refjs.replica.lost_updates",
