@@ -3,7 +3,7 @@
 # use nine ports above PORT (default: 14220). A script exits with 3 if its failure occurred, and with 0 if it did not.
 set -eu
 server=${NATS_SERVER:-nats-server} port=${PORT:-14220} pids=()
-for each in $(seq $((port + 1)) $((port + 9))); do # The steps must not reach another server.
+for ((each = port + 1; each <= port + 9; each++)); do # The steps must not reach another server.
   if (: < "/dev/tcp/127.0.0.1/$each") 2>/dev/null; then echo "Port $each is in use; set PORT." >&2; exit 1; fi
 done
 work=$(mktemp -d)
