@@ -1,14 +1,18 @@
-"""What a stream leader decides about batches, because a rule that replicas apply cannot change in existing logs."""
+"""What a stream leader decides about batches, and the acks that it sends for them.
+
+The leader decides, because a rule that replicas apply cannot change in existing logs.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import final
 
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.fast_batches import Propose
 from refjs.core.replica.entries import PublishBatch
-from refjs.core.replica.outcomes import GroupOutcome
+from refjs.core.replica.outcomes import BatchStored, GroupOutcome
 from refjs.core.stream.batch_validation import (
     check_counters,
     check_headers_against_config,
@@ -17,8 +21,9 @@ from refjs.core.stream.batch_validation import (
 )
 from refjs.core.stream.entries import Duplicate, Publish, Refused, with_timestamp
 from refjs.core.stream.stream import Stream
+from refjs.core.types.json_text import quote
 from refjs.core.types.rules_level import ORIGINAL_RULES, RulesLevel
-from refjs.core.types.units import Nanos
+from refjs.core.types.units import Nanos, Seq, Subject
 
 
 def make_batch_entry(
@@ -49,3 +54,35 @@ def propose_fast_message(
         propose(message, decided)
     else:
         decided(Refused(error))
+
+
+@final
+class BatchAcks:
+    """Sends the final acks of one stream's batches. ``prefix`` is the start of each of the stream's publish acks."""
+
+    def __init__(
+        self, prefix: bytes, send: Callable[[Subject, bytes], None], send_error: Callable[[Subject, ApiError], None]
+    ) -> None:
+        self._prefix = prefix
+        self._send = send
+        self._send_error = send_error
+
+    def reply_to_commit(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
+        """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
+        if isinstance(outcome, Refused):
+            self._send_error(reply, outcome.error)
+        elif isinstance(outcome, BatchStored):
+            self.acknowledge_batch(reply, batch_id, outcome.last_seq, outcome.count)
+
+    def acknowledge_batch(
+        self,
+        reply: Subject,
+        batch_id: bytes,
+        last_seq: Seq,
+        count: int,
+        is_duplicate: bool = False,  # noqa: FBT001, FBT002 - a callback with positional arguments
+    ) -> None:
+        """Send the final ack for a whole batch."""
+        marked = b',"duplicate": true' if is_duplicate else b""
+        shown = quote(batch_id.decode(errors="replace")).encode()
+        self._send(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))

@@ -9,8 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
+from refjs.core.consumer.entries import Reconfigure, Reset
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
+from refjs.core.replica.entries import Adopt, CreateConsumer, DeleteConsumer, ForConsumer, GroupEntry
+from refjs.core.storage.log import Log
+from refjs.core.stream.entries import Purge
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 AFTER_CHANGE: Final = SECOND
@@ -27,11 +31,11 @@ _SPACING: Final = 20 * MILLISECOND
 
 @final
 class CheckpointTimer:
-    """The timer of one stream. ``begin`` begins a checkpoint, and returns False if the stream needs none."""
+    """The timer of one stream. ``get_log`` returns the stream's log, which a read error can replace."""
 
-    def __init__(self, engine: Engine, begin: Callable[[], bool]) -> None:
+    def __init__(self, engine: Engine, get_log: Callable[[], Log[GroupEntry]]) -> None:
         self._engine = engine
-        self._begin = begin
+        self._get_log = get_log
         self.timer = Timer(self._on_deadline)
         self.timer.dropped = not engine.options.timed_checkpoints
         self.has_new_entries = False
@@ -49,16 +53,21 @@ class CheckpointTimer:
         self.has_new_entries, self._latest = False, now + _DELAY_MAX
         self._engine.timers.set(self.timer, max(now + IDLE, self._rested_at))
 
-    def expedite_checkpoint(self) -> None:
-        """Make a checkpoint due soon, because the stream's configuration or a consumer has changed."""
-        if not self._is_due:
+    def expedite_if_change(self, entry: GroupEntry) -> None:
+        """Make a checkpoint due soon if ``entry`` has purged the stream, or changed its configuration or a consumer."""
+        if isinstance(entry, ForConsumer):
+            is_change = isinstance(entry.entry, (Reconfigure, Reset))
+        else:
+            is_change = isinstance(entry, (Adopt, CreateConsumer, DeleteConsumer, Purge))
+        if is_change and not self._is_due and self._get_log().needs_checkpoint():
             self._is_due = True
             self._engine.timers.set(self.timer, max(self._engine.now + AFTER_CHANGE, self._rested_at))
 
     def _on_deadline(self, now: Nanos) -> None:
         if self._has_turn:
             self._is_due = self._has_turn = False
-            if self._begin():
+            if self._get_log().needs_checkpoint():
+                self._get_log().begin_checkpoint()
                 is_frequent = now < self._rested_at + self._rest + 2 * IDLE
                 self._rest = min(2 * self._rest, _REST_MAX) if is_frequent else _REST_MIN
                 self._rested_at = now + self._rest

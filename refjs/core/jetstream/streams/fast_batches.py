@@ -157,6 +157,14 @@ class FastBatches:
                 self._engine.fast_batches_open += 1
                 self._extend_idle_deadline(batch)
 
+    def can_report_error(self, error: ApiError, *, is_next: bool) -> bool:
+        """Return whether a fast batch reports ``error`` itself (STR-FST-011).
+
+        A batch reports its outcomes in order, so ``is_next`` must say that no earlier outcome is outstanding.
+        """
+        is_of_account = error.has_same_error_code(table.ACCOUNT_RESOURCES_EXCEEDED)
+        return is_of_account and self._engine.profile.fast_batch_reports_quota and is_next
+
     def receive(
         self,
         config: StreamConfig,

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, assert_never, final
+from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
+from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
-from refjs.core.consumer.entries import Reconfigure, Reset
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import apply_entry_and_notify
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
+from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
@@ -29,8 +30,9 @@ from refjs.core.jetstream.streams.admission import (
 )
 from refjs.core.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.core.jetstream.streams.background_work import BackgroundWork
-from refjs.core.jetstream.streams.batch_entries import make_batch_entry, propose_fast_message
+from refjs.core.jetstream.streams.batch_entries import BatchAcks, make_batch_entry, propose_fast_message
 from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
+from refjs.core.jetstream.streams.counter_totals import check_total_readable, remove_total_if_lost
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
@@ -39,7 +41,6 @@ from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_resto
 from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
-from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
@@ -68,19 +69,21 @@ from refjs.core.replica.outcomes import (
     list_rollup_purges,
 )
 from refjs.core.replica.replica import Replica
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.log import Log
-from refjs.core.stream import copying
+from refjs.core.stream import copying, counter
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import (
     Configure,
     DeleteMessage,
+    Duplicate,
     Expire,
     Fire,
     MessageLost,
     Publish,
     Purge,
     PurgeRange,
+    Refused,
     Removed,
     Skipped,
     Stored,
@@ -100,6 +103,7 @@ from refjs.core.wire import headers
 
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
+_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 
 
 @final
@@ -124,11 +128,12 @@ class StreamHost(SweptStream):
         )
         self._expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
-        self._checkpoints = CheckpointTimer(engine, self._begin_checkpoint)
+        self._checkpoints = CheckpointTimer(engine, lambda: self.log)
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
         self._mapping = make_subject_mapping(engine, account, config)
         self._acks = PubAcks(engine, account, config.name)
+        self._batch_acks = BatchAcks(self._acks.prefix, self._acks.send_raw, self._acks.send_error)
         self._buffer = PublishBuffer(engine.router, self._propose_messages, self._choose_log_entry_boundaries)
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
@@ -136,7 +141,7 @@ class StreamHost(SweptStream):
             engine, config.name, self.advisories, self._propose_atomic_batch, self._acks.send_raw
         )
         self.fast_batches = FastBatches(
-            engine, config.name, self._propose_fast_batch_message, self._acks.send_raw, self._acks.acknowledge_batch
+            engine, config.name, self._propose_fast_message, self._acks.send_raw, self._batch_acks.acknowledge_batch
         )
         self._sources = Sources(engine, account, self)
         self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
@@ -379,11 +384,11 @@ class StreamHost(SweptStream):
         refused = check_file_message_size(self.replica.stream.config.storage, message)
         is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
         if refused is None and config.allow_msg_counter:
-            refused = self._check_total_readable(subject)
+            refused = check_total_readable(self.engine, self.replica.stream, subject)
         if refused is None and is_due and not config.sealed:
             refused = self._check_storage_limits([message], is_atomic=is_atomic)
         is_fast = control.endswith(FAST_BATCH) and self.engine.profile.fast_batches
-        if is_fast and (refused is None or self._can_fast_batch_report_error(refused)):
+        if is_fast and (refused is None or self.fast_batches.can_report_error(refused, is_next=not self._answers)):
             self.fast_batches.receive(config, message, reply, control, refused)
         elif refused is not None:
             self._refuse_publish(reply, refused)
@@ -391,38 +396,10 @@ class StreamHost(SweptStream):
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
             self._refuse_publish(reply, refused)
-        elif config.allow_msg_counter and self._remove_total_if_lost(subject):
+        elif config.allow_msg_counter and remove_total_if_lost(self, self.assignment, subject):
             self._refuse_publish(reply, table.MESSAGE_COUNTER_BROKEN)
         else:
             self._propose_messages(message, [reply])
-
-    def _remove_total_if_lost(self, subject: Subject) -> bool:
-        """Remove a counter's latest total if it is damaged and no other replica can have it. Return whether it was."""
-        loss = self._find_lost_total(subject)
-        if loss is None or len(self.assignment.replica_servers()) > 1:
-            return False
-        self.remove_unreadable_message(loss)
-        return True
-
-    def _find_lost_total(self, subject: Subject) -> LostMessage | None:
-        total = self.replica.stream.last_message_on_subject(subject)
-        return None if total is None else total.find_loss()
-
-    def _check_total_readable(self, subject: Subject) -> ApiError | None:
-        try:
-            self._find_lost_total(subject)
-        except UnreadableMessage as error:
-            self.engine.hooks.await_message(error)
-            return table.STREAM_STORE_FAILED.filled("the disk cannot read the counter")
-        return None
-
-    def _can_fast_batch_report_error(self, error: ApiError) -> bool:
-        """Return whether a fast batch reports ``error`` itself (STR-FST-011).
-
-        A batch reports its outcomes in order, so no earlier outcome may be outstanding.
-        """
-        is_of_account = error.has_same_error_code(table.ACCOUNT_RESOURCES_EXCEEDED)
-        return is_of_account and self.engine.profile.fast_batch_reports_quota and not self._answers
 
     def _refuse_publish(self, reply: Subject, error: ApiError) -> None:
         if reply and not self.replica.stream.config.no_ack:
@@ -435,11 +412,9 @@ class StreamHost(SweptStream):
         return subject if self._mapping is None else self._mapping.stored_as(subject)
 
     def check_can_store(self, message: Publish) -> ApiError | None:
-        due, stream = (
-            self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body)),
-            self.replica.stream,
-        )
-        over = due and self._check_storage_limits([message])
+        stream = self.replica.stream
+        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
+        over = is_due and self._check_storage_limits([message])
         return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
 
     def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
@@ -543,22 +518,11 @@ class StreamHost(SweptStream):
             self.engine.timers.set(self._background.counting, self.engine.now + 1)
 
     def _follow_up_on_every_replica(self, entry: GroupEntry) -> None:
-        if isinstance(entry, ForConsumer):
-            is_change = isinstance(entry.entry, (Reconfigure, Reset))
-        else:
-            is_change = isinstance(entry, (Adopt, CreateConsumer, DeleteConsumer, Purge))
-            if isinstance(entry, Adopt):
-                self._on_config_applied(entry)
-            elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
-                self.engine.free_discarded_messages(self.replica.stream.store.discarded)
-        if is_change and self.log.needs_checkpoint():
-            self._checkpoints.expedite_checkpoint()
-
-    def _begin_checkpoint(self) -> bool:
-        is_needed = self.log.needs_checkpoint()
-        if is_needed:
-            self.log.begin_checkpoint()
-        return is_needed
+        if isinstance(entry, Adopt):
+            self._on_config_applied(entry)
+        elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
+            self.engine.free_discarded_messages(self.replica.stream.store.discarded)
+        self._checkpoints.expedite_if_change(entry)
 
     def check_invariants(self) -> None:
         """Assert the replica's invariants, and assert that a follower has no leftover leader state.
@@ -694,18 +658,17 @@ class StreamHost(SweptStream):
         if schedule is not None:
             self._scheduler.stored(schedule)
 
-    def _propose_fast_batch_message(self, message: Publish, answer: Answer) -> None:
+    def _propose_fast_message(self, message: Publish, answer: Answer) -> None:
         propose_fast_message(lambda: self.replica.stream, self.propose, message, answer, is_next=not self._answers)
 
     def _propose_atomic_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
         """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""
-        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(
-            sum([len(each.body) for each in messages])
-        )
+        size = sum([len(each.body) for each in messages])
+        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(size)
         entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), self.choose_rules(RULES_7))
         decided = (self._check_storage_limits(messages, is_atomic=True) if is_due else None) or entry
         if isinstance(decided, PublishBatch):
-            self.propose(decided, partial(self._acks.reply_to_batch_commit, reply, batch_id) if reply else None)
+            self.propose(decided, partial(self._batch_acks.reply_to_commit, reply, batch_id) if reply else None)
         elif reply:
             self._acks.send_error(reply, decided)
 
@@ -741,3 +704,97 @@ class StreamHost(SweptStream):
                 if ended is not None and not purged:
                     host.on_pending_message_removed(ended)
         self.replica.terminated.clear()
+
+
+@final
+class PublishBuffer:
+    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
+
+    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
+        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
+        self._row_ends = row_ends
+        self._router = router
+        self._propose = propose
+        self._messages: list[Publish] = []
+        self._publishers: list[Subject] = []
+        """The reply subject of each buffered message."""
+
+    def add(self, message: Publish, publisher: Subject) -> None:
+        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
+        if not self._messages:
+            self._router.defer_proposal(self._propose_buffered_messages)
+        self._messages.append(message)
+        self._publishers.append(publisher)
+
+    def forget(self) -> None:
+        """Discard the buffered messages, for example because this server is no longer the leader."""
+        self._messages, self._publishers = [], []
+
+    def _propose_buffered_messages(self) -> None:
+        messages, publishers = self._messages, self._publishers
+        self.forget()
+        if len(messages) == 1:
+            self._propose(messages[0], publishers)
+        elif messages:
+            begin = 0
+            for end in self._row_ends(messages):
+                row = messages[begin:end]
+                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
+                begin = end
+
+
+@final
+class PubAcks:
+    """Sends the publish acks for one stream."""
+
+    def __init__(self, engine: Engine, account: Account, name: str) -> None:
+        self._router = engine.router
+        self._account = account
+        self._name = name
+        self.prefix = answers.pub_ack_prefix(name, engine.options.domain)
+        self._awaited: dict[int, list[Subject]] = {}
+
+    def expect(self, index: int, replies: list[Subject]) -> None:
+        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
+        self._awaited[index] = replies
+
+    def forget(self) -> None:
+        """Discard all pending publish acks, because another server is now the leader."""
+        self._awaited.clear()
+
+    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
+        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
+        publishers = self._awaited.get(index)
+        if publishers is not None:
+            del self._awaited[index]
+        return publishers
+
+    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
+        if not self._awaited:
+            return
+        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
+            if reply:
+                self.send(reply, each, is_counter=is_counter)
+
+    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send an ack or an error to one publisher."""
+        if isinstance(outcome, Stored):
+            message = outcome.message
+            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
+            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
+        elif isinstance(outcome, Refused):
+            self.send_error(reply, outcome.error)
+        elif isinstance(outcome, Duplicate):
+            self.send_raw(reply, b'%b%d,"duplicate": true}' % (self.prefix, outcome.seq))
+        elif isinstance(outcome, Skipped):
+            self.send_raw(reply, b"%b%d}" % (self.prefix, outcome.seq))
+
+    def send_error(self, reply: Subject, error: ApiError) -> None:
+        """Send a publisher the error that explains why its message was not stored."""
+        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
+
+    def send_raw(self, reply: Subject, body: bytes) -> None:
+        """Send ``body`` to a publisher."""
+        self._router.post(self._account, reply, b"", 0, body)
