@@ -3,6 +3,8 @@
 ``python -m tests.search.bug_yield 2.12.0`` hunts on that release, and then plays each difference on the later releases.
 A bug counts as found if a difference matches its entry in ``bug_yield.toml``, and ends with the same release as the
 bug's vectors. A crash only has to match.
+
+With ``--control 2.12.8``, the hunt compares the two releases, and only the bugs that the control has fixed count.
 """
 
 from __future__ import annotations
@@ -74,10 +76,19 @@ def find_repeated(findings: Sequence[Finding], passed: set[str], release: str, b
     return repeated
 
 
-def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds: float) -> list[Difference]:
+def hunt_release(
+    release: str, binaries: Mapping[str, Path], seed: int, seconds: float, control: str = ""
+) -> list[Difference]:
     """Hunt with random traces on ``release``, and find out until which release each difference lasts."""
-    hunt = Hunt(url="", command=start_command(binaries[release]), release="", seed=seed, report=lambda _: None)
-    hunt.random_only = True
+    hunt = Hunt(
+        url="",
+        command=start_command(binaries[release]),
+        control=control and start_command(binaries[control]),
+        release="",
+        seed=seed,
+        report=lambda _: None,
+        random_only=True,
+    )
     before = os.times()
     hunt.run(seconds)
     own, of_children = (sum(os.times()[n : n + 2]) - sum(before[n : n + 2]) for n in (0, 2))
@@ -90,7 +101,7 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
         flush=True,
     )
     with ProcessPoolExecutor(_AT_A_TIME) as pool:
-        later = [*binaries][1:]
+        later = [name for name in binaries if name not in (release, control)]
         shown = [*pool.map(partial(find_repeated, hunt.differences, hunt.passed), later, map(binaries.get, later))]
     found = [Difference(each.trace, "crash") for each in hunt.results.failures if each.fatal and each.trace]
     for index, finding in enumerate(hunt.differences):
@@ -99,10 +110,15 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
     return found
 
 
-def list_bugs_fixed_after(release: str) -> list[BugPattern]:
-    """Return the bugs that ``release`` has and that a later release has fixed."""
-    bugs = load_patterns("bug_yield.toml")
-    return [bug for bug in bugs if any(releases.last_failing_releases(each, release) for each in bug.vectors)]
+def list_bugs_fixed_after(release: str, control: str = "") -> list[BugPattern]:
+    """Return the bugs that ``release`` has and that a later release has fixed. A control must pass their vectors."""
+
+    def is_fixed(vector: str) -> bool:
+        return bool(releases.last_failing_releases(vector, release)) and not releases.last_failing_releases(
+            vector, control
+        )
+
+    return [bug for bug in load_patterns("bug_yield.toml") if any(map(is_fixed, bug.vectors))]
 
 
 def is_evidence(difference: Difference, bug: BugPattern, release: str) -> bool:
@@ -115,17 +131,21 @@ def main() -> int:
     """Run the command, and return its exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.search.bug_yield", description=__doc__)
     parser.add_argument("release", choices=("2.12.0", "2.14.0"))
+    parser.add_argument("--control", choices=RELEASES, default="", metavar="RELEASE", help="a later release")
     parser.add_argument("--minutes", type=float, default=10, help="the hunt's budget (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=1, help="the hunt's seed (default: %(default)s)")
     parser.add_argument("--again", action="store_true", help="match the differences of the last run again")
     args = parser.parse_args()
-    saved = FOLDER / f"{args.release}.pickle"
+    names = RELEASES[RELEASES.index(args.release) : RELEASES.index(args.control or RELEASES[-1]) + 1]
+    if len(names) < 2:
+        parser.error(f"The control must be a later release than {args.release}.")
+    saved = FOLDER / f"{args.release}{args.control and '-'}{args.control}.pickle"
     if not args.again:
         if obstacle := build_nats_server():
             parser.error(obstacle)
-        binaries = fetch(FOLDER, RELEASES[RELEASES.index(args.release) :])
-        saved.write_bytes(pickle.dumps(hunt_release(args.release, binaries, args.seed, 60 * args.minutes)))
-    differences, bugs = pickle.loads(saved.read_bytes()), list_bugs_fixed_after(args.release)
+        found = hunt_release(args.release, fetch(FOLDER, names), args.seed, 60 * args.minutes, args.control)
+        saved.write_bytes(pickle.dumps(found))
+    differences, bugs = pickle.loads(saved.read_bytes()), list_bugs_fixed_after(args.release, args.control)
     missed = [bug for bug in bugs if not any(is_evidence(each, bug, args.release) for each in differences)]
     with saved.with_suffix(".txt").open("w", encoding="utf-8") as out:
         for each in sorted(differences, key=lambda each: (each.last, each.symptom)):
