@@ -194,7 +194,7 @@ def test_cases_needing_a_config_file_are_skipped_without_one(monkeypatch: pytest
     """The search reports each kind of set-up as not tried, and finds nothing."""
     cases = [next(accounts.cases())]
     cases += [next(case for case in stores.cases() if kind in case.name) for kind in ("/aes/", "/upgrade/")]
-    monkeypatch.setattr("refjs.conform.hunting.search.select_generated_cases", lambda *_: cases)
+    monkeypatch.setattr("refjs.conform.hunting.search.build_generated_cases", lambda *_: iter([cases]))
     sent: list[Message] = []
     command = f"{SERVE} -a 127.0.0.1 -js -p {{port}} -sd {{store}}"
     Searcher(Search(Need.RESTARTS, "", command, DEFAULT.release, 1, 60.0, part=Part.SETUPS), sent.append).run()
