@@ -1,11 +1,15 @@
-"""Every module can be imported. ``make compiled`` repeats this test on the compiled build."""
+"""The core avoids constructs that mypyc accepts and that fail at run time. ``make compiled`` repeats these tests."""
 
 from __future__ import annotations
 
+import ast
 from importlib import import_module
+from pathlib import Path
 from pkgutil import walk_packages
 
 import pytest
+
+import refjs.core
 
 
 @pytest.mark.smoke  # CI runs only the fast tests on the compiled build, and this one takes too long to qualify.
@@ -17,3 +21,16 @@ def test_every_module_can_be_imported(package: str) -> None:
     for name in names:
         if not name.endswith(".__main__"):
             import_module(name)
+
+
+def test_no_function_of_the_core_binds_two_exception_types_to_one_name() -> None:
+    """mypyc gives a name one type per function, so the second handler would raise a ``TypeError``."""
+    reused = []
+    for path in Path(refjs.core.__file__).parent.rglob("*.py"):
+        for function in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+            if isinstance(function, ast.FunctionDef):
+                handlers = [each for each in ast.walk(function) if isinstance(each, ast.ExceptHandler)]
+                bound = {(each.name, ast.unparse(each.type)) for each in handlers if each.name and each.type}
+                if len(bound) > len(dict(bound)):
+                    reused.append(f"{path.name}: {function.name}")
+    assert reused == []

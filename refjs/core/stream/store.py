@@ -346,8 +346,8 @@ class MessageStore(Home):
                 raise
             self.failed_reads += 1
             raise LostMessage(message.seq, str(error)) from error
-        except Unreadable as error:
-            raise UnreadableMessage(f"message {message.seq}: {error}", self.body_store, message.seq) from error
+        except Unreadable as failure:
+            raise UnreadableMessage(f"message {message.seq}: {failure}", self.body_store, message.seq) from failure
         if len(body) != message.size:  # The record of the message's deletion was lost, but its erasure was not.
             if self.body_store.is_strict:
                 raise LostBodyError(_ERASED)
