@@ -16,7 +16,7 @@ from refjs.conform.control_counts import Counts, Side
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Causes
-from refjs.conform.hunting.scheduler import FAST, Comparison, Scheduler
+from refjs.conform.hunting.scheduler import FAST, SLOWEST, Comparison, Scheduler
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.reports.coverage import Searched, measure_coverage
 from refjs.conform.traces.builder import Case, TraceBuilder
@@ -37,8 +37,8 @@ _WORKFLOW: Final = ROOT / "examples/gate/conformance.yml"
 class TwoServers(Comparison):
     """A candidate and a control, each of which is a function from a trace to its replies."""
 
-    def __init__(self, candidate: Server, control: Server) -> None:
-        self._servers, self._names = (candidate, control), count()
+    def __init__(self, candidate: Server, control: Server, is_late: Callable[[int], bool] = lambda _: False) -> None:
+        self._servers, self._names, self._is_late = (candidate, control), count(), is_late
         self._ended: dict[str, Finding | None] = {}
 
     def has_room(self, speed: int = FAST) -> bool:
@@ -48,7 +48,7 @@ class TwoServers(Comparison):
         ours, theirs = normalized_refjs_replies(trace), self._servers[on_control](trace)
         found = first_mismatch_per_lane(trace, DEFAULT, ours, theirs, ANY_TIME, strict=True)
         name = str(next(self._names))
-        self._ended[name] = Finding(trace, found[0], ours, theirs, later=found[1:]) if found else None
+        self._ended[name] = Finding(trace, found[0], ours, theirs, self._is_late(speed), found[1:]) if found else None
         return name
 
     def turn(self) -> Mapping[str, Finding | None]:
@@ -59,9 +59,12 @@ class TwoServers(Comparison):
         self._ended = {}
 
 
-def hunt(candidate: Server, control: Server, traces: Iterable[Trace]) -> tuple[list[Finding], Triage]:
-    """Return the findings of a search, and its triage."""
-    causes, scheduler = Causes(), Scheduler(TwoServers(candidate, control), partial(compare_with_control, strict=True))
+def hunt(
+    candidate: Server, control: Server, traces: Iterable[Trace], is_late: Callable[[int], bool] = lambda _: False
+) -> tuple[list[Finding], Triage]:
+    """Return the findings of a search, and its triage. ``is_late`` says whether a play at a speed is delayed."""
+    servers = TwoServers(candidate, control, is_late)
+    causes, scheduler = Causes(), Scheduler(servers, partial(compare_with_control, strict=True))
     triage = Triage(scheduler, causes, lambda *_: None)
     scheduler.run(triage.play_confirm_and_shrink(Case("", "", (), each)) for each in traces)
     return [each.finding for each in causes], triage
@@ -119,6 +122,27 @@ def test_difference_is_shrunk_and_reported_with_its_counts_and_the_side_of_refjs
     (finding,), _ = hunt(candidate, control, [publish_and_inspect()])
     assert (finding.mismatch.place, finding.counts) == (f"[0].json.state.{field}", Counts(side, 6, 0, 6))
     assert len(finding.trace.steps) == 3
+
+
+def test_difference_on_a_machine_that_keeps_only_the_slowest_schedule_is_a_finding() -> None:
+    """A slower play tolerates more delay."""
+    findings, triage = hunt(miscount(last_seq=1), miscount(), [publish_and_inspect()], lambda speed: speed < SLOWEST)
+    assert ([each.counts for each in findings], triage.dropped.total()) == ([Counts(Side.CONTROL, 6, 0, 6)], 0)
+
+
+@pytest.mark.parametrize("on_time", [0, 1], ids=["first play", "confirming"])
+def test_difference_whose_plays_are_late_at_every_speed_stays_undecided(on_time: int) -> None:
+    """It must not be taken for a race."""
+    plays = count()
+    findings, triage = hunt(miscount(last_seq=1), miscount(), [publish_and_inspect()], lambda _: next(plays) >= on_time)
+    assert (findings, +triage.dropped) == ([], {Dropped.BUSY: 1})
+
+
+def test_confirmed_difference_is_reported_unshrunk_if_the_later_plays_are_late() -> None:
+    """The first play and six rounds are on time."""
+    plays = count()
+    findings, _ = hunt(miscount(last_seq=1), miscount(), [publish_and_inspect()], lambda _: next(plays) >= 7)
+    assert [(each.counts, len(each.trace.steps)) for each in findings] == [(Counts(Side.CONTROL, 6, 0, 6), 4)]
 
 
 def test_race_that_both_servers_have_is_no_finding() -> None:

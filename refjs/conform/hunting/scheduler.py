@@ -80,9 +80,23 @@ def confirm_difference(trace: Trace, speeds: Sequence[int]) -> Task[Finding | No
     return finding if symptoms[-1] == symptoms[-2] else finding._replace(inconclusive=True)
 
 
-def count_plays(trace: Trace, symptom: Signature, speed: int, contrast: Contrast) -> Task[Finding | None]:
-    """Play ``trace`` on both servers in separate rounds, and return its difference if the counts prove it."""
-    found = contrast(*(yield Batch([trace], speed, is_separate=True)))
+def play_until_on_time(trace: Trace, speed: int) -> Task[tuple[Finding | None, int]]:
+    """Play ``trace``, and slow it down while a busy machine makes it inconclusive. Also return the last speed."""
+    while True:
+        (found,) = yield Batch([trace], speed)
+        if found is None or not found.inconclusive or speed == SLOWEST:
+            return found, speed
+        speed = max(speed + 1, SLOWER)
+
+
+def count_plays(trace: Trace, symptom: Signature, speed: int) -> Task[Finding | None]:
+    """Play ``trace`` on both servers in separate rounds, and return its difference if the counts prove it.
+
+    The difference is inconclusive if the machine is too busy to play the trace on time.
+    """
+    found, speed = yield from play_until_on_time(trace, speed)
+    if found is not None and found.inconclusive:
+        return found
     if not has_symptom(found, symptom) or found.counts is None:
         return None
     counts = found.counts

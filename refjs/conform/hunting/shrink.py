@@ -18,7 +18,6 @@ from refjs.conform.hunting.scheduler import (
     UNTIMED,
     URGENT,
     Batch,
-    Contrast,
     Task,
     confirm_difference,
     count_plays,
@@ -78,7 +77,7 @@ class _Edit(NamedTuple):
 
 
 def shrink_finding_trace(
-    finding: Finding, *, is_urgent: bool = True, contrast: Contrast | None = None
+    finding: Finding, *, is_urgent: bool = True, has_control: bool = False
 ) -> Task[Finding | None]:
     """Return the finding with the smallest trace that still shows the same difference.
 
@@ -87,7 +86,7 @@ def shrink_finding_trace(
 
     Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
     With ``is_urgent``, a slow trace is shrunk in fewer rounds, at the cost of more traces in each.
-    ``contrast`` is that of the scheduler.
+    With a control, the result is inconclusive if the machine is too busy.
     """
     trace, symptom = finding.trace, difference_signature(finding)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
@@ -97,11 +96,11 @@ def shrink_finding_trace(
         (plain,) = yield from _play_versions([Trace(steps=steps, end=trace.end)], UNTIMED, symptom)
         if has_symptom(plain, symptom):
             small = yield from _shrink_at_speed(plain, UNTIMED)
-            if found := (yield from _confirm_symptom(small, symptom, contrast)):
+            if found := (yield from _confirm_symptom(small, symptom, has_control=has_control)):
                 return found
     small = yield from _shrink_at_speed(finding, URGENT, is_urgent=is_urgent)
-    return (yield from _confirm_symptom(small, symptom, contrast)) or (
-        yield from _confirm_symptom(trace, symptom, contrast)
+    return (yield from _confirm_symptom(small, symptom, has_control=has_control)) or (
+        yield from _confirm_symptom(trace, symptom, has_control=has_control)
     )
 
 
@@ -125,9 +124,9 @@ def _remove_cluster_steps(finding: Finding) -> Task[Finding]:
     return finding
 
 
-def _confirm_symptom(trace: Trace, symptom: Signature, contrast: Contrast | None) -> Task[Finding | None]:
-    if contrast is not None:
-        return (yield from count_plays(trace, symptom, SLOWER, contrast))
+def _confirm_symptom(trace: Trace, symptom: Signature, *, has_control: bool) -> Task[Finding | None]:
+    if has_control:
+        return (yield from count_plays(trace, symptom, SLOWER))
     found = yield from confirm_difference(trace, (SLOWER, SLOWEST))
     return found if has_symptom(found, symptom) else None
 

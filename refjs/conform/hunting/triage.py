@@ -14,14 +14,15 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform.hunting.causes import Cause, Causes, trace_avoiding_known_bug
 from refjs.conform.hunting.scheduler import (
+    FAST,
     SLOWER,
     SLOWEST,
     URGENT,
-    Batch,
     Scheduler,
     Task,
     confirm_difference,
     count_plays,
+    play_until_on_time,
 )
 from refjs.conform.hunting.shrink import shrink_finding_trace
 from refjs.conform.hunting.symptoms import (
@@ -98,6 +99,7 @@ class Triage:
 
     def __init__(self, scheduler: Scheduler, causes: Causes, report: Callable[[Cause, Case], None]) -> None:
         self._scheduler = scheduler
+        self._has_control = scheduler.contrast is not None
         self._causes = causes
         self._report = report
         self._groups: dict[tuple[Signature, tuple[str, ...]], _Group] = {}
@@ -121,7 +123,7 @@ class Triage:
         self.examined, self.random = self.examined + 1, self.random + (not case.name)
 
     def _play_and_examine_trace(self, case: Case, trace: Trace, turns: int) -> Task[None]:
-        (finding,) = yield Batch([trace])
+        finding, _ = yield from play_until_on_time(trace, FAST)
         if finding is None or finding.inconclusive:
             self.dropped[Dropped.BUSY] += finding is not None
             return
@@ -157,14 +159,17 @@ class Triage:
     def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
         trace = difference.finding.trace if difference.turns else truncate_after_difference(difference.finding).trace
-        contrast = self._scheduler.contrast
-        if contrast is None:
+        if not self._has_control:
             finding = yield from confirm_difference(trace, (SLOWER, SLOWEST))
         else:
-            finding = yield from count_plays(trace, group.symptom, URGENT, contrast)
+            finding = yield from count_plays(trace, group.symptom, URGENT)
         group.confirming = False
-        if not has_symptom(finding, group.symptom):
-            self.dropped[Dropped.CHANCE if contrast else Dropped.GONE if finding is None else Dropped.CHANGED] += 1
+        if self._has_control and finding is not None and finding.inconclusive:
+            self.dropped[Dropped.BUSY] += 1
+        elif not has_symptom(finding, group.symptom):
+            self.dropped[
+                Dropped.CHANCE if self._has_control else Dropped.GONE if finding is None else Dropped.CHANGED
+            ] += 1
         else:
             cause = self._causes.match_and_count_cause(truncate_after_difference(finding))
             if cause is None:
@@ -188,11 +193,14 @@ class Triage:
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         finding = truncate_after_difference(difference.finding)
         # Urgent shrinking ends sooner, but uses more CPU time.
-        found = yield from shrink_finding_trace(finding, is_urgent=not group.is_fix, contrast=self._scheduler.contrast)
+        found = yield from shrink_finding_trace(finding, is_urgent=not group.is_fix, has_control=self._has_control)
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None
-        cause = None if found is None else self._record_and_report_cause(difference.case, found, minimal=True)
+        if found is not None and found.inconclusive:  # A busy machine does not undo the confirmation.
+            cause = self._record_and_report_cause(difference.case, finding, minimal=False)
+        else:
+            cause = found and self._record_and_report_cause(difference.case, found, minimal=True)
         if cause is not None:
             self._replay_without_cause(difference, cause)
             self._drop_explained_differences(cause)
