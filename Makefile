@@ -11,7 +11,7 @@ QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/
 # A failed test with real servers is rerun (tests/conftest.py). In CI, the sixth rerun fails the check.
 RERUNS := $(if $(CI),--max-suite-reruns=5)
 
-.PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check bench wheel compiled \
+.PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check lists bench wheel compiled \
 	determinism nightly search mutants notebooks package-check readme-check constraints clean
 .DEFAULT_GOAL := help
 
@@ -59,6 +59,9 @@ interop: $(CURRENT) ## | run the official clients and the `nats` command against
 
 matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
 	@$(BIN)/python -m tests.tools.matrix
+
+lists: $(CURRENT) ## | write the look-up pages in docs/lists from their sources
+	@$(BIN)/python -m tests.tools.lists
 
 matrix-check: $(CURRENT)
 	@$(BIN)/python -m tests.tools.matrix --check

@@ -1,7 +1,7 @@
 """Compares the predictions of ``refjs sim whatif`` with real runs of nats-server: ``python -m benchmarks.whatif``.
 
 Both sides play the same plans with the same clients, and the same function measures their histories. The measurements
-are stored in ``benchmarks/whatif.json``, from which the table in ``docs/study-failures/your-own-cluster.md`` is
+are stored in ``benchmarks/whatif.json``, from which the table in ``docs/evidence/README.md`` is
 generated.
 """
 
@@ -36,7 +36,7 @@ from sim.whatif.text import format_prediction_cells
 from sim.whatif.trials import Case, figure_or_infinity, run_trial, summarise_impacts
 
 DATA: Final = Path(__file__).with_suffix(".json")
-PAGE: Final = Path(__file__).parents[1] / "docs" / "study-failures" / "your-own-cluster.md"
+PAGE: Final = Path(__file__).parents[1] / "docs" / "evidence" / "README.md"
 _START_MS: Final = 10_000
 """A real run's clock starts after the first election, so its failure can start earlier than a simulated one."""
 _LAG_MAX: Final = SECOND

@@ -1,6 +1,6 @@
 """The types and valid ranges of the numbers and names in a plan.
 
-The limits in docs/study-failures/simulator-reference.md come from these types.
+The limits in docs/lists/plans.md come from these types.
 """
 
 from __future__ import annotations

@@ -12,6 +12,8 @@ from typing import Final
 import pytest
 
 from benchmarks.generated import headlines
+from refjs.conform.hunting.known_differences import load_known_differences
+from tests.tools import lists
 from tests.tools.tidy import ROOT, sources
 
 PAGES: Final = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "notebooks").glob("*.md")])
@@ -118,3 +120,15 @@ def test_documented_classes_exist_in_the_named_packages(page: str) -> None:
 def test_readme_figures_match_the_measured_tables() -> None:
     """README.md shows the current figures of the measured tables. ``python -m benchmarks.generated`` updates it."""
     assert headlines(ROOT) in (ROOT / "README.md").read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("name", lists.PAGES)
+def test_generated_list_matches_its_source(name: str) -> None:
+    """``make lists`` would change nothing."""
+    assert (lists.FOLDER / name).read_text(encoding="utf-8") == lists.PAGES[name]()
+
+
+def test_every_stored_difference_is_listed() -> None:
+    """A reader who meets the ID of a known difference finds it in a list, and each listed trace can be played."""
+    listed = {name for each in (*lists.load_bugs(), *lists.load_differences()) for name in each.traces}
+    assert listed == {each.id for each in load_known_differences()}

@@ -18,13 +18,9 @@ from tests.tools.documented import accepts
 from tests.tools.tidy import ROOT
 
 DOCS: Final = ROOT / "docs"
-PAGES: Final = sorted(
-    page.relative_to(DOCS).as_posix()
-    for folder in ("study-failures", "test-an-implementation", "evidence", "internals")
-    for page in (DOCS / folder).glob("*.md")
-)
+PAGES: Final = ["../README.md", *sorted(page.relative_to(DOCS).as_posix() for page in DOCS.glob("*/*.md"))]
 SIMULATOR: Final = "study-failures/README.md"
-PLANS: Final = "study-failures/plans-and-campaigns.md"
+PLANS: Final = "study-failures/plans.md"
 
 
 def blocks(page: str, language: str, *titles: str) -> list[str]:
@@ -67,9 +63,9 @@ def test_the_example_vector_passes(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("plan", [plan for plan in blocks(PLANS, "yaml", "Write a plan") if "scenario:" in plan])
+@pytest.mark.parametrize("plan", [plan for plan in blocks(PLANS, "yaml")[1:] if "scenario:" in plan])
 def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
-    """Each complete plan in the guide runs without a violation."""
+    """Each complete plan in the guide, except the tutorial's, runs without a violation."""
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
     assert main(["sim", "run", "--plan", str(tmp_path / "plan.yaml")]) == 0
 
@@ -83,9 +79,9 @@ def test_the_python_example_runs(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The commands in the simulator tutorial print the output that the page shows."""
-    (plan,) = blocks(SIMULATOR, "yaml", "Reading a plan")
+    plan = blocks(PLANS, "yaml")[0]
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
-    for transcript in blocks(SIMULATOR, "console", "Run a scenario", "Reading a plan", "Shrink the plan"):
+    for transcript in [blocks(SIMULATOR, "console")[0], *blocks(PLANS, "console")]:
         check_transcript(transcript, tmp_path)
 
 

@@ -1,7 +1,7 @@
 """The operations that start, list and end faults.
 
 The faults that affect whole servers have the same names as in the simulator's plans
-(docs/study-failures/simulator-reference.md).
+(docs/lists/plans.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``refjs explain``: finds the cause of a problem on any JetStream server (docs/test-an-application/explain.md).
+"""``refjs explain``: finds the cause of a problem on any JetStream server (docs/diagnose-a-server/README.md).
 
 - ``rules`` turns facts into explanations. Test servers use it too, with the facts that they record themselves.
 - ``live`` reads those facts from a running server.

@@ -32,7 +32,7 @@ from sim.scenarios.scenario import Run, Scenario, run
 from sim.shrinking import AT_ONCE, Failure, plan_size, shrink
 
 _RESULTS: Final = Path("build/sensitivity.jsonl")
-_PAGE: Final = Path("docs/evidence/README.md")
+_PAGE: Final = Path("docs/lists/mutants.md")
 _MARKER: Final = "<!-- `python -m sim.mutants` writes the rest of this page. -->\n"
 _RUN_SECONDS_MAX: Final = 300.0
 
@@ -50,7 +50,7 @@ class Campaign(Target):
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
         """Test each mutant in the simulator.
 
-        Results are saved by default, and docs/evidence/README.md is updated, only if the mutants come from the
+        Results are saved by default, and docs/lists/mutants.md is updated, only if the mutants come from the
         built-in catalogue.
         """
         path = args.results or (None if args.sources else _RESULTS)
@@ -144,7 +144,7 @@ def scenario_for_patch(patch: Patch) -> Scenario:
 
 
 def format_evidence_table(mutants: Sequence[Mutant], results: Mapping[str, Result]) -> str:
-    """Return the generated part of docs/evidence/README.md."""
+    """Return the generated part of docs/lists/mutants.md."""
     rows = [(mutant, results[mutant.name]) for mutant in mutants if mutant.name in results]
     killers = {name for _, result in rows for name in result.killed_by}
     idle = ", ".join(name for name in PROPERTY_IDS if name not in killers) or "none"

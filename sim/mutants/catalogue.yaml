@@ -1,4 +1,4 @@
-# Hand-written mutants that the simulator's checkers must kill.  docs/internals/contributing.md describes the format.
+# Hand-written mutants that the simulator's checkers must kill.  docs/internals/testing.md describes the format.
 
 - name: vote sent before it is durable
   alias: vote told before it is durable

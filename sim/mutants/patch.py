@@ -38,7 +38,7 @@ CATALOGUE: Final = Path(__file__).with_name("catalogue.yaml")
 
 @final
 class Patch(msgspec.Struct, frozen=True):
-    """One entry of a patch file.  docs/internals/contributing.md describes each field."""
+    """One entry of a patch file.  docs/internals/testing.md describes each field."""
 
     module: str = ""
     sound: str = ""

@@ -1,4 +1,4 @@
-"""Plays the simulator's plans against real server processes (docs/study-failures/your-own-cluster.md).
+"""Plays the simulator's plans against real server processes (docs/study-failures/real-cluster.md).
 
 The event queue, the network model, the faults, the clients and the checkers are those of the simulator. The queue runs
 in real time, and every route and client connection passes through the simulated network.

@@ -1,6 +1,6 @@
 """Predicts what failures would do to a user's own configuration (``refjs sim whatif``).
 
-docs/study-failures/your-own-cluster.md describes the command.
+docs/study-failures/what-if.md describes the command.
 
 - ``inputs`` turns files into ``settings``, using the readers ``nats_conf`` and ``info_json``.
 - ``failures`` builds a plan for each kind of failure, and ``impact`` and ``consumer_stall`` measure its history.

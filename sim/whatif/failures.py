@@ -54,7 +54,7 @@ class Failure:
     servers_min: int = 1
     cuts_power: bool = False
     is_compared: bool = False
-    """Whether docs/study-failures/your-own-cluster.md compares this failure with runs of a real nats-server."""
+    """Whether docs/study-failures/what-if.md compares this failure with runs of a real nats-server."""
 
     def applies_to(self, settings: Settings) -> bool:
         """Return whether the failure can happen to a stream with these settings."""

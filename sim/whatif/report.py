@@ -26,7 +26,7 @@ COMPARED_RELEASE: Final = Release.NATS_2_15
 COMPARED_VERSION: Final = "2.15.4"
 """The nats-server version whose real runs are compared with the profile ``COMPARED_RELEASE``.
 
-See docs/study-failures/your-own-cluster.md.
+See docs/study-failures/what-if.md.
 """
 
 

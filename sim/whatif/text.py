@@ -37,7 +37,7 @@ def describe_model_validity(release: Release) -> str:
     """Return the statement of what the figures are, and of where they were checked."""
     checked = (
         f"A failure is marked * if the model was compared with real runs of nats-server {COMPARED_VERSION} on a few "
-        "typical configurations; docs/study-failures/your-own-cluster.md lists the differences. Unmarked failures "
+        "typical configurations; docs/study-failures/what-if.md lists the differences. Unmarked failures "
         "and the consumer stalls were not compared."
         if release is COMPARED_RELEASE
         else f"Only the profile {COMPARED_RELEASE} was compared with a real server; this one was not."

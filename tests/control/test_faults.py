@@ -35,7 +35,7 @@ def test_fault_names_match_the_operation_table_and_the_simulator() -> None:
     """The table offers every action, and each server fault has the name that the simulator gives it."""
     assert tuple(Action) == ACTIONS
     handlers = [name for name, each in OPERATIONS.items() if "outages" in each.handler]
-    plans = sections("study-failures/simulator-reference.md", "Faults and client actions")
+    plans = sections("lists/plans.md", "Faults")
     assert [name for name in handlers if f"| `{name}` |" not in plans] == ["faults", "heal"]
 
 

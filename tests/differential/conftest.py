@@ -1,6 +1,6 @@
 """Fixtures of the differential tests: the release that refjs announces, and the layouts.
 
-See docs/internals/contributing.md.
+See docs/internals/testing.md.
 """
 
 from __future__ import annotations

@@ -140,11 +140,11 @@ def impersonal(answer: bytes) -> str:
 )  # fmt: skip
 def test_every_api_endpoint_response_and_count_matches_nats_server(servers: Servers) -> None:
     """Step by step both servers send the same answer, and at the end they have counted the same requests and errors."""
-    # A nats-server cluster lists no consumers for a missing stream instead of failing (docs/reference/divergences.md).
+    # A nats-server cluster lists no consumers for a missing stream instead of failing (docs/lists/differences.md).
     steps = [step for step in STEPS if servers.layout.hubs == 1 or step[0] != "CONSUMER.LIST.X"]
     with servers.pair() as pair:
         theirs, ours = (conversation(each, steps) for each in pair)
-    # A nats-server cluster counts some requests more than once (docs/reference/divergences.md).
+    # A nats-server cluster counts some requests more than once (docs/lists/differences.md).
     if servers.layout.hubs > 1:
         theirs[-1], ours[-1] = (each[-1].partition(',"api":')[0] for each in (theirs, ours))
     different = [

@@ -69,7 +69,7 @@ async def _traces(reported: asyncio.Queue[Msg], reached: list[Subscription], *, 
                 event["error"] = "any"  # nats-server words this error differently.
         events = sorted(trace["events"], key=str)  # nats-server's order is random.
         if any(event["type"] == "eg" and event["kind"] == _LEAF and "acc" in event for event in events):
-            # See docs/reference/divergences.md, "Leaf nodes".
+            # See docs/lists/differences.md, "Leaf nodes".
             events = [event for event in events if event["type"] != "se"]
         found.append((message.subject, _without_chance(trace["request"]), events, sorted(trace)))
     return [sorted(found, key=str), [await _drain(each) for each in reached]]

@@ -13,7 +13,7 @@ from tests.e2e.leafnodes.test_leafnode_sources import api, copied, fill
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, connected
 from tests.support.manual import sections
 
-GUIDE = sections("run-the-server/clusters.md", "Mirrors and sources")
+GUIDE = sections("run-the-server/mirrors.md")
 
 
 def guided() -> tuple[str, dict[str, str]]:

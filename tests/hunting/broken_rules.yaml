@@ -1,5 +1,5 @@
 # One hundred patches that each break one rule of JetStream, for `python -m sim.mutants --against conform`.
-# docs/internals/contributing.md describes the format.
+# docs/internals/testing.md describes the format.
 
 - name: rule 0
   module: refjs.core.stream.stream

@@ -1,4 +1,4 @@
-"""The steps of docs/run-the-server/upgrading.md move an account between nats-server and refjs, in both directions."""
+"""The steps of docs/run-the-server/migrate.md move an account between nats-server and refjs, in both directions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.interop.test_nats_command import ask
 pytestmark = [pytest.mark.interop, pytest.mark.peer("2.15.4")]
 
 _CONFIG: Final = "accounts { shop-eu { jetstream: enabled, users: [{user: ann, password: plain}] } }"
-_GUIDE: Final = Path(__file__).parents[2] / "docs" / "run-the-server" / "upgrading.md"
+_GUIDE: Final = Path(__file__).parents[2] / "docs" / "run-the-server" / "migrate.md"
 _FILL: Final = (
     "stream add ORDERS --subjects=orders.> --defaults",
     "stream add CACHE --subjects=cache --storage=memory --defaults",

@@ -17,7 +17,7 @@ def odd(evidence):
     return evidence.nothing
 it = replace(SCENARIOS['raft_group'], checkers=(odd,))
 """
-GUIDE = (ROOT / "docs" / "study-failures" / "plans-and-campaigns.md").read_text()
+GUIDE = (ROOT / "docs" / "study-failures" / "plans.md").read_text()
 
 
 @pytest.fixture

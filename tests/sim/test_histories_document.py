@@ -6,23 +6,20 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import get_args
 
-import msgspec
 import pytest
 
 from refjs.cli.main import main
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import Kind
 from sim.histories.history import load
-from sim.histories.records import Record
 
 PAGE = (Path(__file__).parents[2] / "docs" / "study-failures" / "histories.md").read_text()
 
 
 def test_documented_example_gets_the_documented_verdict(tmp_path: Path) -> None:
-    """The minimal example is a valid history, and gets the verdicts that the page shows below it."""
-    example, output = re.findall(r"```(?:json|console)\n(.*?)```", PAGE, flags=re.DOTALL)[:2]
+    """The minimal example is a valid history, and gets the verdicts that the page shows."""
+    output, example = re.findall(r"```(?:json|console)\n(.*?)```", PAGE, flags=re.DOTALL)[:2]
     (tmp_path / "history.jsonl").write_text(example)
 
     result = check_history(load(tmp_path / "history.jsonl"))
@@ -31,12 +28,9 @@ def test_documented_example_gets_the_documented_verdict(tmp_path: Path) -> None:
     assert [f"verdict: {result.kind}", *said] == output.splitlines()[1:]
 
 
-def test_readme_example_history_is_flagged_for_lost_messages(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """The README's program records a history, and the checkers find the messages that its list has lost."""
-    readme = (Path(__file__).parents[2] / "README.md").read_text()
-    (program,) = [each for each in re.findall(r"```python\n(.*?)```", readme, flags=re.DOTALL) if '"began"' in each]
+def test_example_history_is_flagged_for_lost_messages(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The page's program records a history, and the checkers find the messages that its list has lost."""
+    (program,) = re.findall(r"```python\n(.*?)```", PAGE, flags=re.DOTALL)
     seeded = program.replace("stored, history", "random.seed(1)\nstored, history", 1)
     done = subprocess.run([sys.executable, "-c", seeded], capture_output=True, text=True, check=True)
     (tmp_path / "list.jsonl").write_text(done.stdout)
@@ -87,16 +81,3 @@ def test_a_history_that_contradicts_itself_is_refused(
 
     assert main(["sim", "judge", str(path)]) == 2
     assert capsys.readouterr().err == f"refjs sim: {path}{says}\n"
-
-
-def test_every_record_is_described_with_its_fields() -> None:
-    """The table has a row for each record and lists all its fields, with the required ones in bold."""
-    rows = dict(re.findall(r"^\| `([a-z ]+)` \| ([^|]*) \|", PAGE, flags=re.MULTILINE))
-    expected = {}
-    for record in get_args(Record):
-        info = msgspec.inspect.type_info(record)
-        assert isinstance(info, msgspec.inspect.StructType)
-        names = [f"**{each.encode_name}**" if each.required else each.encode_name for each in info.fields]
-        expected[info.tag] = ", ".join(names)
-
-    assert rows == expected

@@ -1,6 +1,6 @@
 """Masks the responses that nats-server gets wrong after a restart, for the tests that compare it with refjs.
 
-docs/reference/divergences.md lists each of these bugs. The conformance suite itself reports them.
+docs/lists/nats-server-bugs.md lists each of these bugs. The conformance suite itself reports them.
 """
 
 from __future__ import annotations

@@ -326,8 +326,7 @@ def render_reference_share(root: Path, matrix: Matrix) -> str:
     modules = (path for path in (root / "refjs" / "reference").glob("*.py") if path.stem != "__init__")
     cited = rules & {each for path in modules for each in re.findall(r"[A-Z]+-[A-Z]+-\d+", path.read_text("utf-8"))}
     share = f"{len(cited)} of the {len(rules)} stream and consumer rules ({100 * len(cited) // len(rules)} %)"
-    page = "docs/evidence/README.md#what-the-reference-covers"
-    return f"That model implements {share}, [some of them only in part]({page})."
+    return f"The reference implements {share}, some of them only in part."
 
 
 def main(arguments: list[str], root: Path = ROOT) -> int:
@@ -351,9 +350,9 @@ def main(arguments: list[str], root: Path = ROOT) -> int:
     old = {path: path.read_text(encoding="utf-8") for path in sorted((root / SUMMARY).parent.glob("*.md"))}
     new = {path: with_anchors(text) for path, text in old.items()}
     new[root / SUMMARY] = put(new[root / SUMMARY], "matrix", render_summary(matrix))
-    if (readme := root / "README.md").exists():
-        old[readme] = readme.read_text(encoding="utf-8")
-        new[readme] = put(old[readme], "reference", render_reference_share(root, matrix))
+    if (evidence := root / "docs" / "evidence" / "README.md").exists():
+        old[evidence] = evidence.read_text(encoding="utf-8")
+        new[evidence] = put(old[evidence], "reference", render_reference_share(root, matrix))
     if root / RELEASES in old:
         old[RECORD] = RECORD.read_text(encoding="utf-8")
         new[RECORD] = release_page.current(old[RECORD])

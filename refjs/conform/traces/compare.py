@@ -391,7 +391,7 @@ NOISE: Final = (
     _decoder_words,
     _mark_ack_time_approximate,
 )
-"""The functions that normalise JSON responses before comparison. docs/reference/divergences.md explains why each
+"""The functions that normalise JSON responses before comparison. docs/internals/testing.md explains why each
 normalisation is needed.
 """
 

@@ -1,4 +1,4 @@
-"""Removes the parts of a server's replies that depend on its internal scheduling (docs/reference/divergences.md)."""
+"""Removes the parts of a server's replies that depend on its internal scheduling (docs/internals/testing.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The logs of a clustered server. Each log is replicated by a Raft group and stored on the local disk.
 
 The Raft logs of memory streams are also stored on disk. If a Raft log were kept only in memory, a restarted server
-could vote with an empty log and cause acknowledged messages to be lost (docs/reference/divergences.md).
+could vote with an empty log and cause acknowledged messages to be lost (docs/lists/differences.md).
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ store knows where its older entries end.
 
 No file of the store is directly in its root directory, because nats-server deletes such files when it starts.
 
-See docs/run-the-server/durability.md.
+See docs/internals/storage.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rules that explain a server's decisions (docs/test-an-application/explain.md).
+"""The rules that explain a server's decisions (docs/diagnose-a-server/README.md).
 
 A ``Recorder`` observes one server or the servers of one cluster, and keeps a bounded record of what they do.
 ``explain`` answers a ``Question`` from that record and from the servers' current state. The rules read

@@ -1,4 +1,4 @@
-"""A replicated stream answers a publish as a stream on a standalone server does (docs/reference/divergences.md)."""
+"""A replicated stream answers a publish as a stream on a standalone server does (docs/lists/differences.md)."""
 
 from __future__ import annotations
 

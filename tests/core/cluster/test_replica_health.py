@@ -1,4 +1,4 @@
-"""A replica's health changes as the table in ``docs/run-the-server/clusters.md`` says."""
+"""A replica's health changes as the table in ``docs/internals/storage.md`` says."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ME, OTHER = ServerId("a"), ServerId("b")
 HELD: Final = [Entry(1, 1, EntryKind.NORMAL, b"one")]
 ROWS: Final = [
     tuple(cell.strip() for cell in line.strip("|").split("|"))
-    for line in (ROOT / "docs" / "run-the-server" / "clusters.md")
+    for line in (ROOT / "docs" / "internals" / "storage.md")
     .read_text()
     .partition("| from |")[2]
     .partition("\n\n")[0]

@@ -447,7 +447,7 @@ def test_negative_max_bytes_is_unlimited_and_echoed_on_timeout() -> None:
 def test_rejected_subscription_does_not_count_as_interest() -> None:
     """A rejected subscription does not keep the pull request of an unsubscribed inbox alive.
 
-    See docs/reference/divergences.md.
+    See docs/lists/differences.md.
     """
     server = VirtualServer()
     user = User(server)

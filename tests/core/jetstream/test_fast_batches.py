@@ -92,7 +92,7 @@ def test_duplicate_as_the_last_message_still_commits_the_batch(flow: int, mode: 
 
 @pytest.mark.req("STR-FST-006", "STR-FST-007")
 def test_earlier_sequence_after_a_rejected_message_ends_the_batch() -> None:
-    """The publisher learns what was stored, even if the last message was rejected (docs/reference/divergences.md)."""
+    """The publisher learns what was stored, even if the last message was rejected (docs/lists/differences.md)."""
     assert _play(9, "ok", "1.0 2.1! 1.0") == "ack 0+9, err 2, gap 3<1, end 2 of 2"
 
 

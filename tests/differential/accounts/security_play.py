@@ -313,7 +313,7 @@ def _in_layout(servers: Servers, build: Callable[[], Script]) -> tuple[Outcome, 
 
     def run(deployment: Deployment) -> Outcome:
         outcome = _on_port(script, deployment.port, deployment.reload)
-        # nats-server sends its first PING after two seconds (docs/reference/divergences.md), which a script may reach.
+        # nats-server sends its first PING after two seconds (docs/lists/differences.md), which a script may reach.
         received = [(name, [frame for frame in frames if frame != "PING"]) for name, frames in outcome.received]
         outcome.received = [(name, frames) for name, frames in received if frames != ["PONG"]]
         errors = [line for server in deployment.servers.values() for line in _errors(server.log) if " - cid:" in line]

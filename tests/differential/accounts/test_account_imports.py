@@ -120,7 +120,7 @@ _STREAM_SCENE = [
 def test_exported_messages_reach_only_importing_accounts(servers: Servers) -> None:
     """Exported messages reach only the accounts that import them, under the subjects that those accounts chose."""
     ours, theirs = play_both(servers, _STREAMS, _STREAM_SCENE)
-    if servers.layout.leaves:  # A nats-server hub sends a leaf node only one copy (docs/reference/divergences.md).
+    if servers.layout.leaves:  # A nats-server hub sends a leaf node only one copy (docs/lists/differences.md).
         second_copy = re.compile(r"(?<=-> b ')H?MSG again\..*?(?=H?MSG )")
         ours, theirs = ([second_copy.sub("", note) for note in notes] for notes in (ours, theirs))
 
@@ -215,7 +215,7 @@ def test_service_import_delivers_the_request_and_only_the_first_response(servers
         "s: PUB self _I.1 =to ourselves",
     ]
     ours, theirs = play_both(servers, _SERVICES, scene)
-    if servers.layout.leaves:  # A nats-server hub does not return the imported copy (docs/reference/divergences.md).
+    if servers.layout.leaves:  # A nats-server hub does not return the imported copy (docs/lists/differences.md).
         ours, theirs = ([re.sub(r"HMSG self .*?(?=MSG self)", "", note) for note in notes] for notes in (ours, theirs))
 
     assert ours == theirs
@@ -292,7 +292,7 @@ def test_request_and_response_pass_through_chained_service_imports(servers: Serv
         "d: PUB cone _I.3 =nobody there",
     ]
     ours, theirs = play_both(servers, _SERVICES, scene)
-    if servers.layout.leaves:  # nats-server adds details that account D does not share (docs/reference/divergences.md).
+    if servers.layout.leaves:  # nats-server adds details that account D does not share (docs/lists/differences.md).
         details = re.compile(r'"(start|host|id|user|name|ver)":[^,]*,|,"kind":"Leafnode"')
         ours, theirs = (
             [details.sub("", note) if "three hops" in note else note for note in notes] for notes in (ours, theirs)
@@ -380,7 +380,7 @@ _TRACES = (
 
 
 @pytest.mark.req("EVT-SYS-008")
-# For leaf nodes, see docs/reference/divergences.md.
+# For leaf nodes, see docs/lists/differences.md.
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")
 def test_latency_metric_reports_the_latency_or_the_failure(servers: Servers) -> None:
     """A metric reports the latency of a service, or the reason why it could not be measured."""

@@ -63,7 +63,7 @@ def test_delivery_with_random_exports_and_imports_matches_nats_server(
 
 
 def _serves_itself(config: AccountConfig) -> bool:
-    """Return whether an account imports both streams and services from itself (docs/reference/divergences.md)."""
+    """Return whether an account imports both streams and services from itself (docs/lists/differences.md)."""
     return all(
         any(each.account == config.name for each in imports)
         for imports in (config.stream_imports, config.service_imports)

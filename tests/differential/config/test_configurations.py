@@ -248,7 +248,7 @@ def test_random_consumer_config_is_validated_like_nats_server(server: Requester,
 def without_empty_lists(fields: Fields) -> Fields:
     """Return ``fields`` without empty lists, which the two servers treat differently.
 
-    See docs/reference/divergences.md.
+    See docs/lists/differences.md.
     """
     return {name: value for name, value in fields.items() if value != []}
 

@@ -1,4 +1,4 @@
 """Runs one differential test on clusters and leaf nodes as well as on a standalone server.
 
-See docs/internals/contributing.md.
+See docs/internals/testing.md.
 """

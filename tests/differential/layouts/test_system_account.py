@@ -33,11 +33,11 @@ _NOT_COMPARED: Final = re.compile(
             # These include the harness's own requests and JWTs, and earlier responses, whose sizes vary.
             r'.*({"state":1}|state=(closed|all|ALL)).*\.(in|out)_(bytes|msgs)',
             r"\.\$SYS.*\.(connections\[\]\.out_(bytes|msgs)|subscriptions_list_detail\[\]\.msgs)",
-            r".*\.leafs\[\]\.compression",  # docs/reference/divergences.md, "Leaf nodes"
-            # refjs shows these for a closed connection only with ``auth`` (docs/reference/divergences.md,
+            r".*\.leafs\[\]\.compression",  # docs/lists/differences.md, "Leaf nodes"
+            # refjs shows these for a closed connection only with ``auth`` (docs/lists/differences.md,
             # "Monitoring").
             r'.*({"state":1}|state=(closed|ALL)).*\.(issuer_key|name_tag)',
-            # These include the servers' own messages, subscriptions and logs (docs/reference/divergences.md,
+            # These include the servers' own messages, subscriptions and logs (docs/lists/differences.md,
             # "Monitoring").
             rf".*(VARZ.*\.data|statsz|varz.*\[\]|routes\[\]|leafs\[\])\.(subscriptions.*|{_TRAFFIC})",
             rf".*(account_statz\.(SYS|{claims.public('SYS')}|CALLOUT)|PING\.STATZ \[\].*)\.{_TRAFFIC}",
@@ -156,7 +156,7 @@ def _answers(client: SystemClient, subject: str, body: str) -> Json:
     first = {
         _sender(answer) or str(number): answer for number, (_, answer) in reversed(list(enumerate(client.messages)))
     }
-    # A nats-server hub responds to a leaf's USER.INFO too (docs/reference/divergences.md). Leaves sort before hubs.
+    # A nats-server hub responds to a leaf's USER.INFO too (docs/lists/differences.md). Leaves sort before hubs.
     return [first[name] for name in sorted(first)[: 1 if subject.endswith("USER.INFO") and "l1" in first else None]]
 
 

@@ -95,7 +95,7 @@ class Player:
 def comparable(seen: list[object]) -> list[object]:
     """Cut ``seen`` where an earlier sequence follows a rejection. nats-server has a bug there.
 
-    See docs/reference/divergences.md.
+    See docs/lists/differences.md.
     """
     refused: dict[bytes, int] = {}
     for position, each in enumerate(seen):

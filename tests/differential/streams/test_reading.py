@@ -35,7 +35,7 @@ system_account: SYS
 @pytest.mark.req("STR-API-002", "STR-API-004", "STR-API-005")
 def test_each_api_subject_gets_a_response_of_its_own_type(servers: Servers) -> None:
     """Each API subject gets a response of its own type, about the stream that the subject names."""
-    # A nats-server cluster does not respond to a snapshot request for a missing stream (docs/reference/divergences.md).
+    # A nats-server cluster does not respond to a snapshot request for a missing stream (docs/lists/differences.md).
     endpoints = [each for each in ENDPOINTS if servers.layout.hubs == 1 or "SNAPSHOT" not in each]
     with servers.pair() as pair, connected(pair) as both:
         answers = [[each.request(f"$JS.API.{endpoint}", b'{"x":1}') for endpoint in endpoints] for each in both]

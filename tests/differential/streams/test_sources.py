@@ -46,7 +46,7 @@ def test_mirror_and_source_contents_match_nats_server(
         remove_all(stage.server)
         scene(stage)
     ours, theirs = stages
-    # A nats-server cluster omits a mirror's duplicate window (docs/reference/divergences.md).
+    # A nats-server cluster omits a mirror's duplicate window (docs/lists/differences.md).
     if servers.layout.hubs > 1:
         for config in [each for each in ours.seen if isinstance(each, dict) and "mirror" in each]:
             config.pop("duplicate_window", None)

@@ -84,7 +84,7 @@ def impersonal(event: Json) -> str:
 
 
 def _as_in_a_cluster(found: list[str]) -> list[str]:
-    """Remove what a nats-server cluster omits at times, and a repeated advisory (docs/reference/divergences.md)."""
+    """Remove what a nats-server cluster omits at times, and a repeated advisory (docs/lists/differences.md)."""
     shown = [re.sub(r'"request": ".*?", (?="response")|"issuer_key": "\w*", ', "", each) for each in found]
     created = {each.partition(" ")[0]: each for each in shown if ".CONSUMER.CREATED." in each}
     return sorted([*created.values(), *(each for each in shown if ".CONSUMER.CREATED." not in each)])

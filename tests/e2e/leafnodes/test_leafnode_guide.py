@@ -10,7 +10,7 @@ import pytest
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, asked, connected
 from tests.support.manual import sections
 
-GUIDE = sections("run-the-server/clusters.md", "Leaf nodes")
+GUIDE = sections("run-the-server/leaf-nodes.md")
 
 
 def configurations() -> list[str]:

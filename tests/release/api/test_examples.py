@@ -19,8 +19,7 @@ from tests.tools.tidy import ROOT
 
 TEXTS: Final = {
     "python-api": sections("reference/python-api.md"),
-    "test-servers": sections("test-an-application/test-servers.md", "`refjs.control`", "`refjs.testing`"),
-    "former-names": sections("run-the-server/upgrading.md", "Former names"),
+    "former-names": sections("reference/former-names.md"),
 }
 """The parts of the manual that describe the Python API."""
 FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}

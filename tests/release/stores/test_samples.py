@@ -5,7 +5,7 @@
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
 ``version_7`` to ``version_10`` add only kinds of log entry, so each has two samples.
 
-A version that changes the format adds a folder here and a line to docs/run-the-server/durability.md. The older folders
+A version that changes the format adds a folder here and a line to docs/internals/storage.md. The older folders
 stay.
 """
 

@@ -66,7 +66,7 @@ def test_a_campaign_saves_its_results_and_updates_the_table(
 ) -> None:
     """A former name still selects its mutant, the page keeps its prose, and a second run reuses the result."""
     monkeypatch.chdir(tmp_path)
-    page = tmp_path / "docs/evidence/README.md"
+    page = tmp_path / "docs/lists/mutants.md"
     page.parent.mkdir(parents=True)
     page.write_text("# Prose\n")
     for _ in range(2):

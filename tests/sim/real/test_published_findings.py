@@ -14,15 +14,17 @@ ROOT: Final = Path(__file__).parents[3]
 FOLDER: Final = ROOT / "examples/real_clusters/findings"
 
 
-def test_page_has_the_headline_and_the_steps_of_every_script() -> None:
-    """A maintainer who copies a section gets the steps that were measured."""
+def test_page_has_the_headline_and_a_link_for_every_script() -> None:
+    """Each row links to the script that has its headline, and the printed steps are those of a script."""
     page, scripts = (ROOT / "docs/study-failures/findings.md").read_text(), {*FOLDER.glob("*.sh")}
     scripts.remove(FOLDER / "cluster.sh")
     assert len(scripts) == 11
     for script in scripts:
-        head, _, steps = script.read_text().partition("\n\n")
-        harm = head.splitlines()[1].removeprefix("# ").removesuffix(".")
-        assert f"### {harm}\n\n```text\n{steps}```" in page
+        harm = script.read_text().splitlines()[1].removeprefix("# ").removesuffix(".")
+        [row] = [line for line in page.splitlines() if line.startswith(f"| {harm} |")]
+        assert f"(../../{script.relative_to(ROOT).as_posix()})" in row
+    steps = (FOLDER / "replayed_delete.sh").read_text().partition("\n\n")[2]
+    assert f"```text\n{steps}```" in page
 
 
 @pytest.mark.skipif(os.name != "posix", reason="the scripts need bash")

@@ -1,4 +1,4 @@
-"""The comparison of ``whatif`` with a real nats-server in docs/study-failures/your-own-cluster.md is current."""
+"""The comparison of ``whatif`` with a real nats-server in docs/evidence/README.md is current."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_the_table_shows_the_stored_measurements() -> None:
     page = PAGE.read_text(encoding="utf-8")
 
     assert put(page, "whatif", table(load())) == page
-    listed = sections("study-failures/your-own-cluster.md", "Simulated failures")
+    listed = sections("study-failures/what-if.md", "Simulated failures")
     assert [name for name in FAILURES if f"\n| `{name}` |" not in listed] == []
 
 

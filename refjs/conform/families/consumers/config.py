@@ -134,7 +134,7 @@ OPTIONS: Final[tuple[Object, ...]] = (
 )
 """Consumer options that are tested in every pairwise combination."""
 _STARTS_LATE: Final = {"opt_start_time", "filter_subjects"}
-"""The two consumer fields whose combination triggers a bug in nats-server 2.15.3 (docs/reference/divergences.md)."""
+"""The two consumer fields whose combination triggers a bug in nats-server 2.15.3 (docs/lists/nats-server-bugs.md)."""
 
 
 def cases() -> Iterator[Case]:

@@ -25,7 +25,7 @@ _STAYS: Final = (1, (1, False))
 """The combination of deleted sequence and pulled messages that is skipped because of a nats-server bug.
 
 nats-server 2.15.3 keeps a deleted message pending if the consumer's updated filter excludes that message
-(docs/reference/divergences.md).
+(docs/lists/nats-server-bugs.md).
 """
 
 

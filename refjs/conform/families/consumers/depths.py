@@ -6,7 +6,7 @@ block.
 
 The deliver policy ``last`` is not tested on a stream whose last block was removed. On a stream without its last block,
 nats-server 2.15.3 wrongly starts a consumer with the deliver policy ``last`` at the first message
-(docs/reference/divergences.md).
+(docs/lists/nats-server-bugs.md).
 """
 
 from __future__ import annotations

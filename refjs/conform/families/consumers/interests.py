@@ -245,7 +245,7 @@ def _add_two_consumer_scenario_steps(
 def _hits_known_bug(scene: str, first: Object, second: Object) -> bool:
     """Return whether a scenario triggers a known nats-server bug with these consumers.
 
-    See docs/reference/divergences.md.
+    See docs/lists/nats-server-bugs.md.
     """
     if scene == "purged-subject" and any(wide in (first, second) for wide in _WIDE):
         return True

@@ -1,6 +1,6 @@
 """Test cases for a consumer's start position and ``num_pending``, with each deliver policy and stream content.
 
-Two kinds of consumer are not tested, because they trigger bugs in nats-server 2.15.3 (docs/reference/divergences.md):
+Two kinds of consumer are not tested, because they trigger bugs in nats-server 2.15.3 (docs/lists/nats-server-bugs.md):
 
 - A consumer that has both a start time and several filters.
 - A consumer with the deliver policy ``last_per_subject``, if one of its initial messages is removed before delivery.

@@ -3,7 +3,7 @@
 Before the purge, the consumer has pulled none, some or all of the messages. A purge by subject is not tested on a
 consumer that has pulled messages, unless the consumer filters on the single subject ``%.b``. nats-server 2.15.3
 mishandles a purge by subject if a consumer has pulled messages and also reads other subjects
-(docs/reference/divergences.md).
+(docs/lists/nats-server-bugs.md).
 
 The last message in the stream matches every consumer's filter. If the last message did not match, the server could skip
 a nondeterministic number of non-matching messages before the purge.

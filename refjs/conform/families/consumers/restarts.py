@@ -2,7 +2,7 @@
 
 When a test case restarts the server, no pull request is waiting and no redelivery is due within the next hour. The test
 cases avoid redelivery and pull request deadlines because nats-server loses those deadlines in a restart
-(docs/reference/divergences.md).
+(docs/lists/nats-server-bugs.md).
 """
 
 from __future__ import annotations

@@ -188,7 +188,7 @@ def _make_account_limits_scenario(tier: str) -> Callable[..., None]:
             for _ in range(9):
                 name = random.choice(_STREAMS)
                 # After a kill, nats-server restores messages that max_bytes had removed
-                # (docs/reference/divergences.md).
+                # (docs/lists/nats-server-bugs.md).
                 _add_random_quota_operation(trace, random, name, storages[name], may_delete=is_last, may_evict=not kill)
             if not is_last:
                 add_idle_restart_steps(trace, kill=kill)

@@ -41,10 +41,10 @@ _PAUSE: Final = 12
 _UNSUITABLE: Final = ("paging/", "copies/", "consumers/copies/", "consumers/config/filter_subject")
 """Paging can crash old releases, and a copy needs an unpredictable time to catch up.
 
-nats-server does not count new messages after an update removes a consumer's filter (docs/reference/divergences.md).
+nats-server does not count new messages after an update removes a consumer's filter (docs/lists/nats-server-bugs.md).
 """
 _OVERLAPPING: Final = '["%.x.*","%.*.a"]'
-"""nats-server counts a new message twice if it matches both of these filters (docs/reference/divergences.md)."""
+"""nats-server counts a new message twice if it matches both of these filters (docs/lists/nats-server-bugs.md)."""
 _NOT_RECOVERED: Final = (
     "{@",
     "-NAK",
@@ -54,7 +54,7 @@ _NOT_RECOVERED: Final = (
     "pinned_client",
     "opt_start_seq",
 )
-"""Times and consumer features that nats-server does not fully restore at a restart (docs/reference/divergences.md)."""
+"""Times and consumer features that nats-server does not fully restore at a restart (docs/lists/nats-server-bugs.md)."""
 _RACING: Final = ("consumers/pulls/", "consumers/waiting/")
 """The cases whose pull requests wait, which a restart ends."""
 _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
@@ -83,7 +83,7 @@ def _can_audit_case(case: Case, kills: Sequence[bool]) -> bool:
 def _is_observable(case: Case) -> bool:
     """Exclude filtered purges, for which nats-server can publish an additional advisory.
 
-    See docs/reference/divergences.md.
+    See docs/lists/nats-server-bugs.md.
     """
     return _can_audit_case(case, ()) and not case.name.startswith("consumers/purges/")
 
@@ -91,7 +91,7 @@ def _is_observable(case: Case) -> bool:
 def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
     """Return whether the restarts would trigger a known bug or difference of nats-server.
 
-    See docs/reference/divergences.md.
+    See docs/lists/nats-server-bugs.md.
     """
     requests = [step for step in trace.steps if isinstance(step, Request)]
     stream = {name for step in requests if step.subject.startswith(_CONFIGURES) for name in _field_names(step.json)}

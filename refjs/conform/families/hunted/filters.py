@@ -133,7 +133,7 @@ def cases() -> Iterator[Case]:
     )
     for name, subject, storage in product(_USES, _MALFORMED, STORAGES):
         if (name, storage) == ("multi_last", "file") and ".>." in subject:
-            continue  # nats-server ignores the tokens after the arrow (docs/reference/divergences.md).
+            continue  # nats-server ignores the tokens after the arrow (docs/lists/nats-server-bugs.md).
         trace = TraceBuilder()
         trace.create(storage=storage, retention="workqueue" if name == "workqueue" else "limits", allow_direct=True)
         for each in ("%.a", "%.a.b", "%.b.b", "%.a.b.a"):

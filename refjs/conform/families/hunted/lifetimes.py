@@ -1,6 +1,6 @@
 """Test cases in which a file stream and its consumers change between three restarts and kills.
 
-The changes avoid the combinations that nats-server gets wrong after a kill (docs/reference/divergences.md). A stream
+The changes avoid the combinations that nats-server gets wrong after a kill (docs/lists/nats-server-bugs.md). A stream
 therefore has either one limit that removes messages or explicit removals, and consumers never have removed messages
 pending.
 """
@@ -116,7 +116,7 @@ class _Lifetime:
 
     def _make_random_change(self) -> None:
         # After a kill, nats-server copies a source's last message again if its copy was removed
-        # (docs/reference/divergences.md).
+        # (docs/lists/nats-server-bugs.md).
         if not self._chance.randrange(4) or (self._theme == "source" and any(self._kills)):
             self._update_stream(self._chance.choice(_HARMLESS_UPDATES))
         elif self._theme == "removals":
@@ -152,7 +152,7 @@ class _Lifetime:
     def _delete_consecutive_messages(self) -> None:
         """Delete a run of messages, which empties blocks or leaves only the records of earlier deletes in them."""
         # A kill can restore deleted messages in nats-server if its last block became empty
-        # (docs/reference/divergences.md).
+        # (docs/lists/nats-server-bugs.md).
         newest = self._published - any(self._kills)
         last = self._chance.choice((newest, self._chance.randint(1, newest)))
         seqs = list(range(max(last - self._chance.randint(2, 9), 0) + 1, last + 1))

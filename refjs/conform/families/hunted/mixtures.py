@@ -68,7 +68,7 @@ _FEATURES: Final[Mapping[str, _Feature]] = {
 _WAITING: Final = frozenset({"a full stream", "a full subject"})
 """A copy with these features waits for free space, and retries at times that differ between servers."""
 _MISCOUNTED: Final = "a stream rollup"
-"""After this feature, nats-server can count a removed message as pending (docs/reference/divergences.md)."""
+"""After this feature, nats-server can count a removed message as pending (docs/lists/nats-server-bugs.md)."""
 
 
 def cases() -> Iterator[Case]:
@@ -84,7 +84,7 @@ def cases() -> Iterator[Case]:
 def _is_comparable(origin: str, copy: str, field: str) -> bool:
     """Return whether a pair of features meets in a copy, and the copy's final status is predictable."""
     # The status of a source whose messages are refused or dropped differs in nats-server
-    # (docs/reference/divergences.md).
+    # (docs/lists/nats-server-bugs.md).
     drops = field == "sources" and (copy == "interest retention" or (copy == "counters" and origin != copy))
     meets = any(_FEATURES[origin].headers) and (bool(_FEATURES[copy].config) or copy == origin)
     return meets and not drops and copy not in _WAITING

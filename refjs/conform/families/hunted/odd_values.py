@@ -43,7 +43,7 @@ _MISHANDLED: Final = frozenset(
         ("transformed subject", "a DEL character"),
     }
 )
-"""The combinations that trigger a bug in nats-server (docs/reference/divergences.md)."""
+"""The combinations that trigger a bug in nats-server (docs/lists/nats-server-bugs.md)."""
 _NUMBERS: Final = (2**31 - 1, 2**31, 2**32, 2**53 + 1)
 """The numbers at which 32-bit integers and floating-point numbers go wrong."""
 _STREAM_NUMBERS: Final = ("max_msgs", "max_msgs_per_subject", "max_consumers", "max_msg_size", "first_seq")

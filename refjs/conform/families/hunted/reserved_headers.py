@@ -123,7 +123,7 @@ _ORIGINS: Final = {
 }
 """Values of ``Nats-Counter-Sources``, which a counter stream parses when it copies the next message.
 
-refjs and nats-server differ if the value is neither an object nor null (docs/reference/divergences.md).
+refjs and nats-server differ if the value is neither an object nor null (docs/lists/differences.md).
 """
 
 

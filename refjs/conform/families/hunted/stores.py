@@ -16,7 +16,7 @@ _EACH: Final = 8
 """The number of cases for each theme. The cases take turns at the patterns of clean shutdowns and kills."""
 _THEMES: Final = ("removals", "thinning", "consumers", "workqueue")
 _WITHOUT_CONSUMERS: Final = ("removals", "thinning", "limits")
-"""The themes for a key rotation, in which nats-server loses its consumers (docs/reference/divergences.md).
+"""The themes for a key rotation, in which nats-server loses its consumers (docs/lists/nats-server-bugs.md).
 
 They also apply to frequent fsyncs, which delay consumers unpredictably.
 """

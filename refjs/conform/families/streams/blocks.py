@@ -19,7 +19,7 @@ _CONFIG: Final[Object] = {"storage": "file", "max_bytes": 124_000, "allow_direct
 _SUBJECTS: Final = ("%.a", "%.b", "%.x.a", "%.a", "%.b", "%.x.b", "%.b", "%.c")
 _QUIET: Final = 240
 _UNDATED: Final = ("one-of-each-block", "up-to-4")
-"""The pair of removals after which nats-server omits the first message's timestamp (docs/reference/divergences.md)."""
+"""The pair of removals after which nats-server omits the first message's timestamp (docs/lists/nats-server-bugs.md)."""
 
 REMOVALS: Final[Mapping[str, Sequence[tuple[str, Json]]]] = {
     "nothing": (),

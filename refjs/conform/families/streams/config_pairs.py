@@ -49,7 +49,7 @@ _LOSES_MESSAGE_IDS: Final = ({"retention": "interest"}, {"duplicate_window": 720
 """The stream configuration and update that are skipped because they trigger a nats-server bug.
 
 If an update changes the duplicate window of an interest stream, nats-server discards the IDs of messages that no
-consumer was interested in (docs/reference/divergences.md).
+consumer was interested in (docs/lists/nats-server-bugs.md).
 """
 
 

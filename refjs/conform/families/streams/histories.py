@@ -17,7 +17,7 @@ _ORDER: Final = 3
 _MISCOUNTED: Final = "purge-a,purge-a,delete-4,purge-a,purge-to-4,delete-4,purge-a"
 """The sequence of operations that is skipped on file streams because it triggers a nats-server bug.
 
-The operations leave the stream empty, but nats-server reports a first sequence of 2 (docs/reference/divergences.md).
+The operations leave the stream empty, but nats-server reports a first sequence of 2 (docs/lists/nats-server-bugs.md).
 """
 _CONFIG: Final[Object] = {"allow_rollup_hdrs": True, "allow_direct": True}
 

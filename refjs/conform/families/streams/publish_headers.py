@@ -73,7 +73,7 @@ _LAST_ID: Final = "Nats-Expected-Last-Msg-Id"
 """The header that is not tested in fast batches, because of a nats-server bug.
 
 If ``Nats-Expected-Last-Msg-Id`` causes a message of a fast batch to be rejected, nats-server does not record the
-rejection (docs/reference/divergences.md).
+rejection (docs/lists/nats-server-bugs.md).
 """
 _BATCHING: Final[Mapping[str, Json]] = {**ALLOWING, "allow_atomic": True}
 _FAST: Final[Mapping[str, Json]] = {**ALLOWING, "allow_batched": True}
