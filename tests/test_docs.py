@@ -125,7 +125,8 @@ def test_readme_figures_match_the_measured_tables() -> None:
 @pytest.mark.parametrize("name", lists.PAGES)
 def test_generated_list_matches_its_source(name: str) -> None:
     """``make lists`` would change nothing."""
-    assert (lists.FOLDER / name).read_text(encoding="utf-8") == lists.PAGES[name]()
+    text = (lists.FOLDER / name).read_text(encoding="utf-8")
+    assert lists.PAGES[name](text) == text
 
 
 def test_every_stored_difference_is_listed() -> None:

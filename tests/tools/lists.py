@@ -8,6 +8,7 @@ from typing import Final, Literal, get_args
 
 import msgspec
 
+from benchmarks.generated import put
 from sim.commands.plan_page import update_generated_block
 from sim.histories.records import Record
 from sim.scenarios.registry import SCENARIOS
@@ -67,26 +68,8 @@ def _format_names(names: Iterable[str]) -> str:
 
 
 def format_bugs() -> str:
-    """Return the page about the bugs of nats-server, with the worst harm first."""
-    page = """\
-# Bugs of nats-server
-
-`make lists` writes this page from [`nats-server-bugs.toml`](nats-server-bugs.toml). refjs does not reproduce these bugs. The maintainers of
-nats-server have not confirmed them, and the grouping by harm is model-labelled.
-
-*Seen on* names the releases on which a bug was observed. **Other releases may have it too.** [Findings in clusters](../study-failures/findings.md)
-has scripts for eleven failures under faults. [Releases](../spec/releases.md) lists the bugs that later releases have fixed.
-
-A bug with a *trace* can be played on your server. A trace with a restart needs `--start COMMAND` too.
-
-```sh
-jq -s 'map(select(.id == "partial-purge"))[0].trace' refjs/conform/hunting/known_differences.jsonl > trace.json
-refjs conform trace trace.json --server nats://127.0.0.1:4222
-```
-
-`python tests/search/upstream_bugs.py PORT` reproduces several bugs of 2.15.4 with only the standard library. With `--crash`, it also tries to
-crash that server. After a kill and a restart of the server, `--restarted` shows the bugs of recovery.
-"""
+    """Return the tables of the bugs of nats-server, with the worst harm first."""
+    page = ""
     bugs = sorted(load_bugs(), key=lambda bug: "2.15.4" not in bug.seen)
     for harm, title in _HARMS.items():
         page += f"\n## {title}\n\n| Bug | Seen on | Trace |\n| --- | --- | --- |\n"
@@ -97,16 +80,8 @@ crash that server. After a kill and a restart of the server, `--restarted` shows
 
 
 def format_differences() -> str:
-    """Return the page of all intended differences, with the greatest impact first."""
-    page = """\
-# All differences from nats-server
-
-`make lists` writes this page from [`differences.toml`](differences.toml). It lists each intended difference from nats-server 2.15.4.
-[Differences from nats-server](../reference/divergences.md) has the few that most users notice. The grouping by impact is model-labelled.
-
-IDs such as PRO-OPS-002 refer to the [rule catalogue](../spec/README.md). A trace is played like those of the
-[bugs of nats-server](nats-server-bugs.md).
-"""
+    """Return all intended differences, with the greatest impact first."""
+    page = ""
     differences = load_differences()
     for impact, title in _IMPACTS.items():
         page += f"\n## {title}\n"
@@ -120,16 +95,8 @@ IDs such as PRO-OPS-002 refer to the [rule catalogue](../spec/README.md). A trac
 
 
 def format_history_records() -> str:
-    """Return the page that describes each record of a history by its docstring."""
-    page = """\
-# History records
-
-`make lists` writes this page from [`records.py`](../../sim/histories/records.py). A [history](../study-failures/histories.md) has one
-record per line. Required fields are in bold. `at` is the time of the record, and `since` is the time at which its request was sent.
-
-| `type` | Fields | Meaning |
-| --- | --- | --- |
-"""
+    """Return a table that describes each record of a history by its docstring."""
+    page = "\n| `type` | Fields | Meaning |\n| --- | --- | --- |\n"
     for record in get_args(Record):
         fields = msgspec.structs.fields(record)
         names = ", ".join(f"**{each.encode_name}**" if each.required else each.encode_name for each in fields)
@@ -141,28 +108,23 @@ record per line. Required fields are in bold. `at` is the time of the record, an
 
 
 def format_scenarios() -> str:
-    """Return the page that lists the simulator's scenarios."""
-    page = """\
-# Scenarios
-
-`make lists` writes this page from the simulator's registry. Run a scenario with [`refjs sim run NAME`](../study-failures/README.md).
-
-| Scenario | Servers | Question |
-| --- | ---: | --- |
-"""
+    """Return a table of the simulator's scenarios."""
+    page = "\n| Scenario | Servers | Question |\n| --- | ---: | --- |\n"
     return page + "".join(
         f"| `{name}` | {each.setup.servers} | {each.question} |\n" for name, each in SCENARIOS.items()
     )
 
 
-PAGES: Final[Mapping[str, Callable[[], str]]] = {
-    "differences.md": format_differences,
-    "history-records.md": format_history_records,
-    "nats-server-bugs.md": format_bugs,
-    "plans.md": lambda: update_generated_block((FOLDER / "plans.md").read_text(encoding="utf-8")),
-    "scenarios.md": format_scenarios,
+PAGES: Final[Mapping[str, Callable[[str], str]]] = {
+    "differences.md": lambda text: put(text, "list", format_differences()),
+    "history-records.md": lambda text: put(text, "list", format_history_records()),
+    "nats-server-bugs.md": lambda text: put(text, "list", format_bugs()),
+    "plans.md": update_generated_block,
+    "scenarios.md": lambda text: put(text, "list", format_scenarios()),
 }
+"""For each page, a function that takes its text and returns it with a current list."""
 
 if __name__ == "__main__":
-    for page_name, format_page in PAGES.items():
-        (FOLDER / page_name).write_text(format_page(), encoding="utf-8")
+    for page_name, update_page in PAGES.items():
+        path = FOLDER / page_name
+        path.write_text(update_page(path.read_text(encoding="utf-8")), encoding="utf-8")
