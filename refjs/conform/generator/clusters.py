@@ -54,13 +54,19 @@ def draw_faults(chance: Random) -> list[Fault]:
 
 
 def generate_cluster_trace(
-    seed: int, number: int, faults: Sequence[Fault], fixed: Mapping[str, bool] = {}, profile: Profile = DEFAULT
+    seed: int,
+    number: int,
+    faults: Sequence[Fault],
+    fixed: Mapping[str, bool] = {},
+    profile: Profile = DEFAULT,
+    theme: frozenset[str] = frozenset(),
 ) -> Generated:
     """Return the random trace with this seed and number that has the given server faults."""
     has_consumers = Random(f"{seed}/{number}/consumers").random() < 0.75  # noqa: S311, PLR2004 - the odds
+    has_consumers |= "consumers" in theme
     # A wrong value stalls a replicated stream of nats-server, for which all traces at the same fault would wait.
     barred = {"Nats-Expected-Last-Msg-Id": False} if faults else {}
-    draft = Draft(seed, number, profile, {Option.CONSUMERS: has_consumers, **fixed, **_FIXED, **barred})
+    draft = Draft(seed, number, profile, {Option.CONSUMERS: has_consumers, **fixed, **_FIXED, **barred}, theme)
     draft.is_clustered = True
     draft.add(FormCluster(at=draft.now))
     operations = [each for each in generate.list_enabled_operations(draft) if each.perform is not streams.ask_cluster]
@@ -180,9 +186,10 @@ class _Operator:
         self._reveal_state()
 
     def inspect_replicas(self) -> None:
-        """Let two servers lead in turn. The end of the trace requests the state from the second."""
+        """Let two servers lead in turn. A server that has led before must also resume its work."""
         self._scale_up()
         first, second = self._draft.chance.sample(SERVERS, 2)
         self._hand_over(first)
         self._reveal_state()
         self._hand_over(second)
+        self._reveal_state()

@@ -246,6 +246,14 @@ def pull(draft: Draft, name: str = "") -> None:
         draft.notes_of_kind(f"subscriptions {draft.client}").append(lane)
 
 
+def pull_all(draft: Draft, name: str) -> None:
+    """Leave a large pull request waiting, which shows each remaining message, and the time of each redelivery."""
+    config = find_existing_consumers(draft)[name].consumer.config
+    if not config.deliver_subject and config.priority_policy is PriorityPolicy.NONE:
+        lane = draft.ask(f"CONSUMER.MSG.NEXT.{draft.stream_name}.{name}", {"batch": config.max_batch or 8}, "pull")
+        draft.notes_of_kind(f"subscriptions {draft.client}").append(lane)
+
+
 def _draw_ack_text(draft: Draft) -> str:
     delay = values.draw_duration(draft)
     delayed = draft.pick(f'-NAK {{"delay": {delay}}}', f"-NAK {delay // MILLISECOND}ms")

@@ -80,16 +80,23 @@ _ODDS: Final = {
     Option.ACCOUNTS: 0.1,
 }
 """The probability of each option that is not enabled in every second trace."""
+_OPTIONS_OF_THEMES: Final = {"consumers": Option.CONSUMERS, "copies": Option.COPIES, "backups": Option.BACKUP}
+_FAVOURED: Final = 0.65
+"""The probability that a trace enables a feature of its theme."""
 
 
 @final
 class Draft(TraceBuilder):
     """The random trace with the given seed and number. ``fixed`` decides some features instead of chance."""
 
-    def __init__(self, seed: int, number: int, profile: Profile, fixed: Mapping[str, bool]) -> None:
+    def __init__(
+        self, seed: int, number: int, profile: Profile, fixed: Mapping[str, bool], theme: frozenset[str] = frozenset()
+    ) -> None:
+        self.theme = theme
         self.chance = Random(f"{seed}/{number}")  # noqa: S311 - not a secret
         self.profile = profile
         self._features: dict[str, bool] = {each: self.happens(_ODDS.get(each, 0.5)) for each in Option}
+        self._features.update({option: True for word, option in _OPTIONS_OF_THEMES.items() if word in theme})
         if fixed.get(Option.ACCOUNTS, self._features[Option.ACCOUNTS]):  # Much of a set-up is about the core protocol.
             self._features[Option.JETSTREAM] = self.happens(0.65)
         self._features.update(fixed)
@@ -122,7 +129,8 @@ class Draft(TraceBuilder):
     def has_feature(self, feature: str, probability: float = 0.5) -> bool:
         """Return whether the trace enables ``feature``. The first call decides that for the whole trace."""
         if feature not in self._features:
-            self._features[feature] = self.happens(probability)
+            is_favoured = not self.theme.isdisjoint(feature.split())
+            self._features[feature] = self.happens(max(probability, _FAVOURED) if is_favoured else probability)
         return self._features[feature]
 
     def is_feature_forbidden(self, feature: str) -> bool:

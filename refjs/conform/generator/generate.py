@@ -14,6 +14,9 @@ from refjs.core.types.profile import DEFAULT, Profile
 
 _LENGTHS: Final = (8, 14, 14, 22, 22, 34)
 _LONGER: Final = 3
+_FAVOURED_ODDS: Final = 0.85
+_FAVOURED_WEIGHT: Final = 2.5
+"""How an operation of the trace's theme is preferred: its odds, and the factor for its weight."""
 _DURATION_MAX: Final = 7_000
 _TIMED_DURATION_MAX: Final = 3_000
 """No operation starts after this many ms. An atomic batch would time out, and a timed trace would be slow to play."""
@@ -102,14 +105,18 @@ class Generated(NamedTuple):
 
 
 def generate_trace(
-    seed: int, number: int, fixed: Mapping[str, bool] | None = None, profile: Profile = DEFAULT
+    seed: int,
+    number: int,
+    fixed: Mapping[str, bool] | None = None,
+    profile: Profile = DEFAULT,
+    theme: frozenset[str] = frozenset(),
 ) -> Generated:
     """Return the random trace with this seed and number, which uses only the features of the release ``profile``.
 
     ``fixed`` enables or disables options, and chance decides the others. The trace also depends on the behaviour of
     refjs, so another version of refjs may generate other steps.
     """
-    draft = Draft(seed, number, profile, fixed or {})
+    draft = Draft(seed, number, profile, fixed or {}, theme)
     operations = list_enabled_operations(draft)
     count = draft.pick(*_LENGTHS) * (_LONGER if draft.has_feature(Option.LONG) else 1)
     kills = [draft.has_feature(Option.KILL), draft.has_feature(Option.SECOND_KILL)]
@@ -122,8 +129,10 @@ def generate_trace(
             servers.restart(draft, kill=kills[restarts.index(position)])
             draft.wait(streams.CONNECTED_MS if streams.COPY in draft.existing_streams() else 0)
             request_all_state(draft)
+            probe_hidden_state(draft)
         if draft.now < (_TIMED_DURATION_MAX if draft.is_timed or restarts else _DURATION_MAX):
             add_random_operation(draft, operations)
+    probe_hidden_state(draft)
     if draft.is_timed:
         servers.pass_time(draft)
     return finish_trace(draft)
@@ -148,6 +157,12 @@ def list_enabled_operations(draft: Draft) -> list[Operation]:
         possible = [each for each in OPERATIONS if draft.has_feature(each.option)]
     else:
         possible = [each for each in OPERATIONS if each.option in _WITHOUT_JETSTREAM]
+    possible = [
+        each._replace(odds=max(each.odds, _FAVOURED_ODDS), weight=each.weight * _FAVOURED_WEIGHT)
+        if each.perform.__name__ in draft.theme
+        else each
+        for each in possible
+    ]
     enabled = [each for each in possible if values.is_field_enabled(draft, each.feature_name, each.setting, each.odds)]
     draft.settings = [each.setting for each in enabled if each.setting]
     return enabled
@@ -193,6 +208,21 @@ def add_random_operation(draft: Draft, operations: list[Operation]) -> None:
     perform(draft)
     if perform is streams.create_stream or not operation.reads:
         streams.wait_for_source_catch_up(draft)
+
+
+def probe_hidden_state(draft: Draft) -> None:
+    """In a trace with a theme, provoke replies that depend on what no info shows, such as message IDs and timers."""
+    draft.client = draft.account = ""
+    draft.stream_name = "%S"
+    if not draft.theme or draft.stream is None:
+        return
+    for name in consumers.find_existing_consumers(draft):
+        consumers.pull_all(draft, name)
+    for _ in range(2):
+        publishes.repeat_publish(draft)
+        streams.wait_for_source_catch_up(draft)
+        if draft.is_timed:
+            servers.pass_time(draft)
 
 
 def request_all_state(draft: Draft) -> None:

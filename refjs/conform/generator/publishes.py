@@ -162,6 +162,18 @@ def publish_with_id(draft: Draft, *, repeats: bool = False) -> None:
     draft.publish(values.draw_literal_subject(draft), "x", headers={"Nats-Msg-Id": str(used[-1])})
 
 
+def repeat_publish(draft: Draft) -> None:
+    """Send an earlier single publish again. Its ID, its conditions and the limits now meet another state."""
+    earlier = [
+        step
+        for step in draft.steps
+        if isinstance(step, Request) and step.lane.startswith("ask") and step.subject.startswith(f"{MARK}.")
+    ]
+    if repeatable := [step for step in earlier if "Nats-Schedule" not in step.headers]:
+        step = draft.pick(*repeatable)
+        draft.publish(step.subject, step.text, headers=step.headers)
+
+
 def publish_burst(draft: Draft) -> None:
     """Publish the same message several times in one write."""
     _publish_with_random_headers(draft, draft.lane("ask"), {}, draft.pick(2, 3, 5, 12, 30))

@@ -14,6 +14,7 @@ from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.generator.clusters import draw_faults, generate_cluster_trace
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, Generated, generate_trace
+from refjs.conform.generator.themes import draw_theme
 from refjs.conform.hunting.on_clusters import SHARING
 from refjs.conform.traces.builder import Case, has_message_or_id_expiry, has_pause
 from refjs.conform.traces.compare import Observations, normalize_recording
@@ -157,18 +158,22 @@ class RandomCases:
             chance = Random(f"{self._seed}/{number // SHARING}")  # noqa: S311 - not a secret
             faults = draw_faults(chance) if self._part is Part.FAULTS else ()
             own = -1 - 2 * number - bool(faults)
-            self._latest = generate_cluster_trace(self._seed, own, faults, self._lacking, self._profile)
+            self._latest = generate_cluster_trace(
+                self._seed, own, faults, self._lacking, self._profile, self._draw_theme(own)
+            )
             yield Case("", "", (), self._latest.trace)
 
     def _draw_standalone_cases(self) -> Iterator[Case]:
         for number in count():
             # Each search has its own numbers, so that no two of them begin their traces in the same way.
             own = (number * len(STANDALONE) + STANDALONE.index(self._need)) * _PARTS + [*Part].index(self._part)
-            self._latest = generate_trace(
-                self._seed, own, {**self._generator_options_for_batch(number // BATCH), **self._lacking}, self._profile
-            )
+            fixed = {**self._generator_options_for_batch(number // BATCH), **self._lacking}
+            self._latest = generate_trace(self._seed, own, fixed, self._profile, self._draw_theme(own))
             if has_restarts(self._latest.trace) == (self._need is Need.RESTARTS):
                 yield Case("", "", (), self._latest.trace)
+
+    def _draw_theme(self, number: int) -> frozenset[str]:
+        return draw_theme(Random(f"{self._seed}/{number}/theme"))  # noqa: S311 - not a secret
 
     def _generator_options_for_batch(self, batch: int) -> Mapping[str, bool]:
         """Return the options that this kind of search decides. The traces of a batch share their restarts."""
