@@ -28,6 +28,7 @@ from benchmarks.generated import put, put_headlines
 from benchmarks.inprocess import Figure, figures, with_compiled
 from benchmarks.waiting import Row as WaitingRow
 from benchmarks.waiting import measure_waits
+from refjs.support.vocabulary import STANDARD_OUTPUT, add_json_or_file_option, write_json
 from refjs.testing.peer import RefjsServer, ServerNotReadyError, ServerProcess, find_nats_server
 
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
@@ -46,10 +47,10 @@ def add_parser(subparsers: SubParsers) -> None:
         "bench",
         help="measure refjs beside nats-server",
         description="Measure refjs and nats-server with the same load, in turns; medians and ratios.",
-        epilog="example: refjs bench --quick",
+        epilog="Exit codes: 0 every figure was taken, 1 one was not, 2 invalid input. Example: refjs bench --quick",
     )
     parser.add_argument("--quick", action="store_true", help="one repetition of a fraction of the load")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures as JSON ('-': to stdout)")
+    add_json_or_file_option(parser, "all figures")
     parser.add_argument("--write", action="store_true", help=f"write the tables to {PAGE.relative_to(ROOT)}")
     parser.add_argument("--part", nargs="+", choices=_PARTS, default=_PARTS, help="only these tables")
     parser.add_argument("--only", default="", metavar="TEXT", help="only the rows whose name contains this")
@@ -63,7 +64,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Measure, print and write what was asked for; 0 when every figure could be taken."""
-    console = Console(stderr=arguments.json == Path("-"))
+    console = Console(stderr=arguments.json == STANDARD_OUTPUT)
     if arguments.against is not None:
         return _compare(arguments, console)
     machine = _environment()
@@ -99,7 +100,7 @@ def run(arguments: argparse.Namespace) -> int:
         console.print(line, highlight=False, soft_wrap=True, markup=False)
     if arguments.json is not None:
         text = json.dumps(_as_json(rows, inside, operations, waiting, machine), indent=2) + "\n"
-        sys.stdout.write(text) if arguments.json == Path("-") else arguments.json.write_text(text)
+        write_json(arguments.json, text)
     if arguments.write:
         tables = (
             _rows(of_tool, names),

@@ -19,7 +19,7 @@ from concurrent.futures import Future, ProcessPoolExecutor, wait
 from dataclasses import asdict, dataclass
 from multiprocessing import active_children, get_context
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.models.all_scopes import (
     LARGE_SCOPES,
@@ -35,8 +35,8 @@ from refjs.models.raft_scopes import counterexample_to_yaml_plan
 from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.saved_levels import SavedLevels
 from refjs.models.specification import spin_report
-
-SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (argparse has no public alias)
+from refjs.support import vocabulary
+from refjs.support.help_text import SubParsers, add_command
 
 STATES_MAX: Final = 20_000_000
 """The default limit on the number of states in one search. Storing that many states takes about 2 GB."""
@@ -44,6 +44,12 @@ PROGRESS_SECONDS: Final = 10.0
 """The interval between progress lines on stderr."""
 _INTERRUPTED: Final = 130
 _WRONG_USAGE: Final = 2
+_EXIT_CODES: Final = {
+    0: "the correct code violates no property, and every injected bug was detected",
+    1: "a property was violated, an injected bug was missed, or a search did not finish",
+    _WRONG_USAGE: "the command line is invalid, or the command cannot run here",
+    _INTERRUPTED: "interrupted",
+}
 
 
 @final
@@ -165,17 +171,14 @@ def format_result_row(row: Row) -> str:
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``models`` subcommand to the command-line parser."""
-    parser = subparsers.add_parser(
-        "models",
-        help="run the model checker",
-        description=(
-            "Check every reachable state of refjs's Raft, stream, consumer and pull request code in small scopes."
-            " Then inject known bugs (mutants) and confirm that each one is detected. A run takes a few minutes,"
-            " and it reports its progress on stderr."
-        ),
-        epilog="example: refjs models --json",
+    about = (
+        "It checks every reachable state of refjs's Raft, stream, consumer and pull request code in small scopes."
+        " Then it injects known bugs (mutants) and confirms that each one is detected. A run takes a few minutes,"
+        " and it reports its progress on stderr."
     )
-    parser.add_argument("--json", action="store_true", help="print the results as JSON")
+    does, examples = "run the model checker", ["models --json"]
+    parser = add_command(subparsers, "models", does, about=about, examples=examples, exit_codes=_EXIT_CODES)
+    vocabulary.add_json_option(parser, "print the results as JSON")
     parser.add_argument(
         "--full", action="store_true", help="also check the large scopes (slow; an interrupted run can resume)"
     )
@@ -202,18 +205,15 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def _add_spin_parser(subparsers: SubParsers) -> None:
-    parser = subparsers.add_parser(
-        "spin",
-        prog="refjs models spin",
-        help="check the Promela specification with SPIN",
-        description=(
-            "Check the Promela specification with SPIN in small scopes, and compare its states with those of refjs."
-            " Then inject known bugs into the specification and confirm that each one is detected."
-        ),
-        epilog="example: refjs models spin --json",
-        argument_default=argparse.SUPPRESS,  # Options given before the ``spin`` subcommand also apply.
+    about = (
+        "SPIN checks it in small scopes, and its states are compared with those of refjs. Then known bugs are injected"
+        " into the specification, and each one must be detected."
     )
-    parser.add_argument("--json", action="store_true", help="print the results as JSON")
+    does, examples = "check the Promela specification with SPIN", ["models spin --json"]
+    parser = add_command(subparsers, "spin", does, about=about, examples=examples, exit_codes=_EXIT_CODES)
+    parser.prog = "refjs models spin"
+    parser.argument_default = argparse.SUPPRESS  # Options given before the ``spin`` subcommand also apply.
+    vocabulary.add_json_option(parser, "print the results as JSON")
     parser.add_argument("--full", action="store_true", help="also check the large scope (about a minute)")
 
 

@@ -50,7 +50,10 @@ COMMANDS: Final = {
     ),
     "ctl": Command("refjs.control.command", "", "control time and faults on a test server", "ctl advance 1h"),
     "explain": Command(
-        "refjs.explain.command", "conform", "find the cause of a problem on any server", "explain nats://127.0.0.1:4222"
+        "refjs.explain.command",
+        "conform",
+        "find the cause of a problem on any server",
+        "explain -s nats://127.0.0.1:4222",
     ),
     "install-nats-server": Command(
         "refjs.server.commands.drop_in",
@@ -60,7 +63,10 @@ COMMANDS: Final = {
         unix_only=True,
     ),
     "conform": Command(
-        "refjs.conform.command", "conform", "test a NATS server for conformance", "conform run nats://127.0.0.1:4222"
+        "refjs.conform.command",
+        "conform",
+        "test a NATS server or client library",
+        "conform run -s nats://127.0.0.1:4222",
     ),
     "oracle": Command("refjs.oracle.command", "", "show how a correct server responds", "oracle < questions.jsonl"),
     "sim": Command("sim.commands.command", "sim", "simulate clusters under faults", "sim list"),
@@ -69,6 +75,19 @@ COMMANDS: Final = {
     "bench": Command(
         "benchmarks.command", "dev", "benchmark refjs against nats-server", "bench --quick", unix_only=True
     ),
+}
+TASKS: Final = {
+    "test an application": ("serve --testing", "ctl", "sim app"),
+    "run a server": (SERVE, "install-nats-server"),
+    "diagnose a server": ("explain",),
+    "study failures": ("sim", "demo"),
+    "test an implementation": ("conform", "oracle"),
+    "work on refjs": ("models", "bench"),
+}
+"""The rows of the help under their headings. A row is a key of ``COMMANDS`` or of ``_USES``."""
+_USES: Final = {
+    "serve --testing": ("run a test server", "serve -js --testing"),
+    "sim app": ("run your application under faults", "sim app shop.py:main"),
 }
 _CLIENT_SUITE: Final = ["conform", "client"]
 _UNIX_ONLY_SUBCOMMANDS: Final = (_CLIENT_SUITE, ["sim", "campaign"], ["sim", "explore"], ["sim", "whatif"])
@@ -183,7 +202,7 @@ def _help_text() -> str:
     """Return the help text, which lists only the commands that work in this installation."""
     from importlib.util import find_spec  # noqa: PLC0415 - no imports before ``main`` runs
 
-    listed: list[str] = []
+    usable: set[str] = set()
     extras: dict[str, str] = {}
     unix_only: list[str] = []
     for name, command in COMMANDS.items():
@@ -194,9 +213,11 @@ def _help_text() -> str:
         elif not all(find_spec(module) for module in EXTRA_MODULES[command.extra]):
             extras[name] = command.extra
         else:
-            listed.append(f"  {name:<21}{command.purpose:<41} refjs {command.example}")
+            usable.add(name)
     lines = ["refjs: a formally tested reference implementation of NATS JetStream", "", "usage: refjs COMMAND ...", ""]
-    lines += [*listed, ""]
+    for task, names in TASKS.items():
+        rows = [_format_help_row(name) for name in names if name.split()[0] in usable]
+        lines += [f"{task}:", *rows, ""] if rows else []
     if extras:
         wanted = ",".join(dict.fromkeys(extras.values()))
         lines.append(f'To get {", ".join(extras)}: run pip install ".[{wanted}]" in a clone of the repository.')
@@ -204,6 +225,11 @@ def _help_text() -> str:
         lines.append(f"Only on Linux, macOS and WSL: {', '.join(unix_only)}.")
     lines.append("Run refjs COMMAND --help for details. refjs --version shows which nats-server release refjs matches.")
     return "\n".join(lines) + "\n"
+
+
+def _format_help_row(name: str) -> str:
+    purpose, example = _USES.get(name) or (COMMANDS[name].purpose, COMMANDS[name].example)
+    return f"  {name:<21}{purpose:<41} refjs {example}"
 
 
 def _is_subcommand_installed(command: Command) -> bool:

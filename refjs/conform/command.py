@@ -1,26 +1,35 @@
 """The ``refjs conform`` command, which tests a server, validates vector files and compares several servers.
 
-The exit code is 0 if every test vector passed or is listed in the baseline of accepted failures, and 1 if any other
-vector failed. The exit code is 2 for a usage error or an invalid vector file, 3 if the server is unreachable,
-and 5 after an internal error.
+The help of each subcommand lists its exit codes.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
+import shlex
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
+from typing import Any, Final, NoReturn
 
 from rich.console import Console
 
 from refjs.conform import corpus, report
 from refjs.conform.check_server import IN_PROCESS, check_server, detect_server_levels, open_target_server
-from refjs.conform.flags import URL_HELP, add_target_and_scorecard_flags, target_url_from_args
+from refjs.conform.flags import (
+    BADGE_HELP,
+    EXIT_CODES,
+    RELEASE_HELP,
+    SERVER_EXIT_CODES,
+    START_HELP,
+    URL_HELP,
+    add_target_and_scorecard_flags,
+    target_url_from_args,
+)
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import reproduce_findings
@@ -38,6 +47,7 @@ from refjs.conform.reports.as_vector import stable_vector_id
 from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import (
     add_report_flags,
+    add_start_and_control_flags,
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
@@ -50,10 +60,10 @@ from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.profile import profile as profile_of_release
+from refjs.support import vocabulary
+from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-
-if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
+from refjs.support.vocabulary import STANDARD_OUTPUT, Options, keep_abbreviations, write_json
 
 MET: Final = 0
 NOT_MET: Final = 1
@@ -61,51 +71,34 @@ WRONG_USAGE: Final = 2
 UNREACHABLE: Final = 3
 _JOBS: Final = 24
 
-_EXIT_CODES: Final = """
-exit codes:
-  0  every vector passed, was skipped or is excused by the baseline
-  1  a vector failed, or the server lacks a level
-  2  usage error, or an invalid vector file
-  3  the target is unreachable or is not a NATS server
-  5  refjs had an internal error; the reports hold the results so far
-  6  inconclusive: no vector failed, but too few could run
-"""
-_RUN_EXAMPLES: Final = """
-examples:
-  refjs conform run nats://127.0.0.1:4222
-  refjs conform run nats://127.0.0.1:4222 --vector 'consumers/*' --requirement CON-ACK-005
-  refjs conform run nats://127.0.0.1:4222 --json verdicts.json --junit verdicts.xml
-  refjs conform run nats://127.0.0.1:4222 --level core,headers --markdown score.md --badge score.svg
-  refjs conform run tls://localhost:4222 --tlsca ca.pem --creds user.creds
-  refjs conform run nats://127.0.0.1:4222,nats://127.0.0.1:4223,nats://127.0.0.1:4224
-  refjs conform run --start 'nats-server -c {config}'
-  refjs conform run --start './new-server -c {config}' --control './old-server -c {config}'
-  refjs conform run --start 'my-server --config {config.toml:./adapter.py}'
-  refjs conform run --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}'
-  refjs conform run in-process
-  refjs conform run in-process:2.12.0
-  refjs conform run nats://127.0.0.1:4222 --as 2.12
-  refjs conform run nats://127.0.0.1:4222 --file my/vector.json
-  refjs conform run --list --vector 'STR-DUP-*'
-"""
-_EXPORT_EXAMPLES: Final = """
-examples:
-  refjs conform export vectors
-  refjs conform export vectors --as 2.12.0
-"""
-_COMPARE_EXAMPLES: Final = """
-examples:
-  refjs conform compare refjs=in-process nats-server=nats://127.0.0.1:4222
-"""
-_START_HELP: Final = (
-    "start the server with COMMAND, so that vectors can restart, kill and reconfigure it. In COMMAND, {port}, {store}"
-    " and {config} are replaced with a port, a storage directory and a nats-server configuration file. URL is optional"
-    " if COMMAND has {port} or {config}. With {config:ADAPTER}, the command ADAPTER converts the settings from JSON to"
-    " the server's own format"
-)
-_AS_HELP: Final = (
-    "check against the intended behaviour of this nats-server release or release line, such as 2.12 (default: the"
-    " release that the server reports, or the newest one if it reports an unknown version)"
+_TASKS: Final = {
+    "test a server": ("run", "compare"),
+    "search a server for bugs": ("hunt", "trace"),
+    "test a client library": ("client",),
+    "work with vector files": ("export", "validate"),
+}
+_INTERRUPTED: Final = {130: "interrupted; no report is written"}
+_RUN_EXIT_CODES: Final = {
+    MET: "passed: every vector passed, was skipped or is excused by the baseline",
+    NOT_MET: "failed: a vector failed, or the server lacks a level that --level names",
+    **SERVER_EXIT_CODES,
+    INTERNAL_ERROR: "refjs had an internal error; the reports hold the results so far",
+    6: "inconclusive: no vector failed, but too few could run",
+    130: "interrupted by Ctrl-C or, with --start, by SIGTERM; no report is written",
+}
+_RUN_EXAMPLES: Final = (
+    "conform run -s nats://127.0.0.1:4222",
+    "conform run -s nats://127.0.0.1:4222 --vector 'consumers/*' --release 2.12",
+    "conform run -s nats://127.0.0.1:4222 --json verdicts.json --junit verdicts.xml",
+    "conform run -s nats://127.0.0.1:4222 --level core,headers --markdown score.md --badge score.svg",
+    "conform run -s tls://localhost:4222 --tlsca ca.pem --creds user.creds",
+    "conform run -s nats://127.0.0.1:4222,nats://127.0.0.1:4223,nats://127.0.0.1:4224",
+    "conform run --start 'nats-server -c {config}'",
+    "conform run --start './new-server -c {config}' --control './old-server -c {config}'",
+    "conform run --start 'my-server --config {config.toml:./adapter.py}'",
+    "conform run --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}'",
+    "conform run -s in-process:2.12.0 --file my/vector.json",
+    "conform run --list --vector 'STR-DUP-*'",
 )
 _URL_HELP: Final = f"{URL_HELP}; or in-process to test refjs itself"
 
@@ -127,76 +120,119 @@ class _Parser(argparse.ArgumentParser):
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``conform`` command and its subcommands to the argument parser."""
-    conform = _add_subparser(subparsers, "conform", "test a NATS server for conformance", "")
+    about = "Run refjs conform COMMAND --help for the options and exit codes of a command."
+    conform = add_command(subparsers, "conform", "test a NATS server or client library for conformance", about=about)
     # ``add_parser`` has no option for the parser class, so the class is replaced here. The subcommand parsers inherit
     # the new class.
     conform.__class__ = _Parser
     commands = conform.add_subparsers(dest="conform_command", required=True, metavar="COMMAND")
-    running = _add_subparser(commands, "run", "run the test vectors against a server", _RUN_EXAMPLES)
-    running.add_argument("url", nargs="?", metavar="URL", help=_URL_HELP)
-    _add_selection_options(running)
-    running.add_argument("--start", metavar="COMMAND", help=_START_HELP)
-    add_report_flags(running)
-    add_target_and_scorecard_flags(running)
-    running.add_argument("--list", action="store_true", help="list the selected vectors without running them")
-    compare = _add_subparser(
-        commands, "compare", "run the vectors against several servers and compare", _COMPARE_EXAMPLES
-    )
-    compare.add_argument("urls", nargs="+", metavar="[NAME=]URL", help="a server, with an optional name for its column")
-    _add_selection_options(compare)
-    export = _add_subparser(
-        commands, "export", "write all vectors to files, including the generated ones", _EXPORT_EXAMPLES
-    )
-    export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
-    export.add_argument("--as", dest="release", metavar="RELEASE", help="expect the responses of this release")
-    validate = _add_subparser(commands, "validate", "check vector files against the schema and the size limits", "")
-    validate.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a vector file")
+    _add_run_command(commands)
+    _add_compare_command(commands)
+    _add_file_commands(commands)
     trace_command.add_parser(commands)
     hunting_command.add_parser(commands)
-    _add_client_suite_options(_add_subparser(commands, "client", "test a client library under faults", ""))
+    _add_client_command(commands)
+    group_commands(conform, commands, _TASKS)
 
 
-def _add_client_suite_options(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("--driver", default="", metavar="COMMAND", help="starts the small program around the library")
-    add("--scenario", action="append", default=[], metavar="GLOB", help="select scenarios by name; can be repeated")
-    add("--list", action="store_true", help="list the selected scenarios without running them")
-    add("--random", type=int, default=0, metavar="N", help="play N random combinations of faults, and shrink failures")
-    add("--seed", type=int, default=1, help="the seed of --random (default: 1)")
-    add("--jobs", type=int, default=64, metavar="N", help="scenarios at a time (default: 64)")
-    add("--nats-server", metavar="PROGRAM", help="play against this nats-server instead of test servers")
+def _add_run_command(commands: SubParsers) -> None:
+    does = "run the test vectors against a server"
+    parser = add_command(commands, "run", does, examples=_RUN_EXAMPLES, exit_codes=_RUN_EXIT_CODES)
+    server = parser.add_argument_group("the server")
+    vocabulary.add_server_option_and_argument(server, _URL_HELP)
+    add_start_and_control_flags(server)
+    vectors = _add_selection_options(parser)
+    vectors.add_argument("--list", action="store_true", help="list the selected vectors without running them")
+    add_report_flags(parser)
+    add_target_and_scorecard_flags(parser)
+    keep_abbreviations(parser, "--server", "--release", "--strict", "--control")
+
+
+def _add_compare_command(commands: SubParsers) -> None:
+    codes = {MET: "no vector failed on any server", NOT_MET: "a vector failed"} | SERVER_EXIT_CODES | _INTERRUPTED
+    examples = ["conform compare -s refjs=in-process -s nats-server=nats://127.0.0.1:4222"]
+    does = "run the vectors against several servers and compare"
+    parser = add_command(commands, "compare", does, examples=examples, exit_codes=codes)
+    which = "a server, with an optional name for its column (repeatable)"
+    vocabulary.add_server_option(parser, which, dest="servers", action="append", default=[], metavar="[NAME=]URL")
+    parser.add_argument("urls", nargs="*", metavar="[NAME=]URL", help="the same as --server")
+    vocabulary.add_json_option(parser, "print a JSON array with the results of each server")
+    _add_selection_options(parser)
+    keep_abbreviations(parser, "--release", "--json")
+
+
+def _add_file_commands(commands: SubParsers) -> None:
+    does, codes = "write all vectors to files, including the generated ones", EXIT_CODES | {130: "interrupted"}
+    examples, written = ["conform export vectors --release 2.12.0"], codes | {MET: "the files were written"}
+    export = add_command(commands, "export", does, examples=examples, exit_codes=written)
+    export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
+    which = "expect the responses of this nats-server release, such as 2.12 or 2.12.1 (default: the newest)"
+    vocabulary.add_release_option(export, which, former="--as")
+    vocabulary.add_json_option(export, "print the folder and the number of vectors as JSON")
+    does = "check vector files against the schema and the size limits"
+    validate = add_command(commands, "validate", does, exit_codes=codes | {MET: "every file is valid"})
+    validate.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a vector file")
+    vocabulary.add_json_option(validate, "print the number of valid files and the errors as JSON")
+
+
+def _add_client_command(commands: SubParsers) -> None:
+    codes = {
+        MET: "passed: no scenario failed, apart from those that the baseline excuses",
+        NOT_MET: "failed: a scenario failed",
+        WRONG_USAGE: "the input is invalid, the driver or a server did not start, or every scenario was skipped",
+    }
+    examples = ["conform client --driver 'python driver.py'", "conform client --driver 'node driver.mjs' --budget 10m"]
+    does = "test a client library under faults"
+    parser = add_command(commands, "client", does, examples=examples, exit_codes=EXIT_CODES | codes | _INTERRUPTED)
+    setup = parser.add_argument_group("the library and the servers")
+    setup.add_argument("--driver", default="", metavar="COMMAND", help="starts the small program around the library")
+    how = f"play against servers that COMMAND starts, instead of test servers. {START_HELP}. Clusters need {{config}}"
+    vocabulary.add_start_option(setup, how)
+    vocabulary.add_former_option(setup, "--nats-server", dest="start", type=_make_start_command)
+    how = "scenarios at a time (default: 64; at most 200); lower it if that many drivers do not fit in memory"
+    setup.add_argument("--jobs", type=int, default=64, metavar="N", help=how)
+    which = parser.add_argument_group("the scenarios")
+    how = "select scenarios, as in '*/none' or consume; consume/restart+lost-pull combines faults (repeatable)"
+    which.add_argument("--scenario", action="append", default=[], metavar="GLOB", help=how)
+    which.add_argument("--list", action="store_true", help="list the selected scenarios without running them")
+    how = (
+        "play N scenarios (at most 10,000) with two or three random faults that the baseline does not list, and reduce"
+        " each failure to the faults that it needs"
+    )
+    which.add_argument("--random", type=int, default=0, metavar="N", help=how)
+    vocabulary.add_budget_option(which, "play scenarios as --random does; those that have begun finish")
+    vocabulary.add_seed_option(which, "the seed for random scenarios", default=1)
+    reports = parser.add_argument_group("reports")
+    how = "print the whole transcript of each finding, and the reason for each skip"
+    reports.add_argument("--verbose", action="store_true", help=how)
+    vocabulary.add_json_or_file_option(reports, "the results (each of the scenarios has id, verdict, harm and reason)")
     files = {
-        "json": "write the full results as JSON",
         "junit": "write the verdicts as JUnit XML",
         "html": "write a self-contained HTML report",
         "markdown": "write the scorecard as Markdown",
-        "badge": "write the score as an SVG badge",
+        "badge": BADGE_HELP,
         "baseline": 'excuse the scenarios in FILE, a JSON object such as {"consume/restart": "the reason"}',
         "write-baseline": "write the failed scenarios as a baseline",
     }
     for name, text in files.items():
-        add(f"--{name}", type=Path, metavar="FILE", help=text)
-    add("--verbose", action="store_true", help="print every finding in full, and the reason for each skip")
+        reports.add_argument(f"--{name}", type=Path, metavar="FILE", help=text)
+    keep_abbreviations(parser, "--start", "--budget")
 
 
-def _add_subparser(subparsers: SubParsers, name: str, text: str, examples: str) -> argparse.ArgumentParser:
-    return subparsers.add_parser(
-        name,
-        help=text,
-        description=f"{text[0].upper()}{text[1:]}.",
-        epilog=examples + _EXIT_CODES,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
+def _make_start_command(program: str) -> str:
+    return f"{shlex.quote(program)} -c {{config}}"
 
 
-def _add_selection_options(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("--as", dest="release", metavar="RELEASE", help=_AS_HELP)
+def _add_selection_options(parser: argparse.ArgumentParser) -> Options:
+    vectors = parser.add_argument_group("the vectors")
+    vocabulary.add_release_option(vectors, RELEASE_HELP, former="--as")
+    add = vectors.add_argument
     add("--vector", action="append", default=[], metavar="GLOB", help="select vectors by ID or path (repeatable)")
     add("--requirement", action="append", default=[], metavar="ID", help="select vectors by rule (repeatable)")
     add("--file", action="append", type=Path, help="run this vector file instead of the built-in ones (repeatable)")
     jobs = f"run N vectors at a time (default: %(default)s, at most {MAX_JOBS:,})"
     add("--jobs", type=bounded_int_parser(1, MAX_JOBS), default=_JOBS, metavar="N", help=jobs)
+    return vectors
 
 
 def run(
@@ -212,13 +248,15 @@ def run(
         "hunt": hunting_command.run,
         **(more or {}),
     }
-    if any(getattr(args, name, None) for name in ("start", "control", "restarts")):
+    if any(getattr(args, name, None) for name in ("start", "control")):
         # Treat SIGTERM like Ctrl-C, so that any server that this command started is stopped.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        for wanted in ("json", "junit", "html", "write_baseline", "markdown", "badge"):
+        prints_json = args.json in (True, STANDARD_OUTPUT)
+        for wanted in ("junit", "html", "write_baseline", "markdown", "badge"):
             _check_output_writable(getattr(args, wanted, None))
-        return commands[args.conform_command](args, make_console())
+        _check_output_writable(None if prints_json else args.json or None)
+        return commands[args.conform_command](args, make_console(stderr=prints_json))
     except (VectorError, UsageError, TraceError, BaselineError) as error:
         return _print_error_and_return_exit_code(str(error), WRONG_USAGE)
     except TargetError as error:
@@ -231,8 +269,8 @@ def run(
         )
     except Exception as error:  # noqa: BLE001 (exit code 1 would look like a failed vector)
         failed = InternalError.of(f"running {args.conform_command}", error)
-        commands_given = " ".join(getattr(args, name, None) or "" for name in ("start", "control", "restarts"))
-        secrets = Secrets.from_target(getattr(args, "url", None) or getattr(args, "against", None), commands_given)
+        commands_given = " ".join(getattr(args, name, None) or "" for name in ("start", "control"))
+        secrets = Secrets.from_target(getattr(args, "url", None), commands_given)
         return _print_error_and_return_exit_code(
             secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
         )
@@ -249,6 +287,11 @@ def _check_output_writable(path: Path | None) -> None:
             path.unlink()
     except OSError as error:
         raise UsageError(f"{path}: cannot be written: {error.strerror}.") from error
+
+
+def print_json(value: object, path: Path = STANDARD_OUTPUT) -> None:
+    """Write a value as JSON to standard output, or to the file of ``--json``."""
+    write_json(path, json.dumps(value, indent=2) + "\n")
 
 
 def _print_error_and_return_exit_code(text: str, code: int) -> int:
@@ -325,10 +368,14 @@ def _list_vectors(args: argparse.Namespace, console: Console) -> int:
         written = [each for each in written if not args.level or level_of_vector(each.vector) in args.level]
         profile = DEFAULT if args.release is None else _parse_release(args.release)
         cases = _select_generated_cases(args, profile, Selection(wanted=frozenset(args.level)))
-        lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
-        lines += [f"{stable_vector_id(case):18} {case.name:40} {case.title}" for case in cases]
-    _require_nonempty_selection(args, lines)
-    console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
+        rows = [(each.vector.id, each.path, each.vector.title) for each in written]
+        rows += [(stable_vector_id(case), case.name, case.title) for case in cases]
+    _require_nonempty_selection(args, rows)
+    if args.json is not None:
+        print_json([{"id": name, "path": path, "title": title} for name, path, title in rows], args.json)
+    if args.json != STANDARD_OUTPUT:
+        lines = (escape_control_chars(f"{name:18} {path:40} {title}") for name, path, title in rows)
+        console.print("\n".join(lines), soft_wrap=True)
     return MET
 
 
@@ -383,6 +430,8 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageError(f"{args.folder}: cannot be written: {reason}.") from error
+    if args.json:
+        print_json({"folder": str(args.folder), "vectors": count})
     console.print(
         escape_control_chars(f"Wrote {format_count_with_noun(count, 'vector')} to {args.folder}."), soft_wrap=True
     )
@@ -391,7 +440,9 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
 
 def _compare_servers(args: argparse.Namespace, console: Console) -> int:
     entries = _select_vectors(args)
-    targets = [_split_name_and_url(argument) for argument in args.urls]
+    targets = [_split_name_and_url(argument) for argument in (*args.servers, *args.urls)]
+    if not targets:
+        raise UsageError("Pass the URL of each server, such as -s nats://127.0.0.1:4222.")
 
     def run_on(target: tuple[str, str]) -> Report:
         name, url = target
@@ -400,6 +451,8 @@ def _compare_servers(args: argparse.Namespace, console: Console) -> int:
     with Progress("Running vectors", len(entries) * len(targets)) as progress, ThreadPoolExecutor(len(targets)) as pool:
         # Test all servers in parallel threads, because vectors spend most of their time waiting.
         reports = list(pool.map(run_on, targets))
+    if args.json:
+        print_json([report.report_to_json(each) for each in reports])
     console.print(report.server_comparison_table(reports))
     for outcome, verdicts in report.differing_verdicts(reports):
         words, vector = ", ".join(verdict.value for verdict in verdicts), outcome.entry.vector
@@ -418,6 +471,8 @@ def _validate_vector_files(args: argparse.Namespace, console: Console) -> int:
             progress.advance()
     for text in errors:
         _print_error_and_return_exit_code(text, WRONG_USAGE)
+    if args.json:
+        print_json({"valid": len(args.files) - len(errors), "errors": errors})
     console.print(f"Valid vector files: {len(args.files) - len(errors):,} of {len(args.files):,}.")
     return WRONG_USAGE if errors else MET
 

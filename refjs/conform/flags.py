@@ -15,12 +15,31 @@ from refjs.conform.scorecard import Scorecard
 URL_HELP: Final = (
     "nats://[user:password@]host:port or tls://host:port; for a cluster, all its URLs, separated by commas"
 )
+EXIT_CODES: Final = {
+    2: "the command line or an input file is invalid",
+    5: "refjs had an internal error",
+}
+"""The exit codes that all ``conform`` commands share."""
+SERVER_EXIT_CODES: Final = EXIT_CODES | {3: "the server is unreachable, refuses the login, or is not a NATS server"}
+RELEASE_HELP: Final = (
+    "check against the intended behaviour of this nats-server release, such as 2.12.1, or of the newest release of a"
+    " line, such as 2.12 (default: the release that the server reports, or the newest one if that is unknown)"
+)
+START_HELP: Final = (
+    "In COMMAND, {port}, {store} and {config} are replaced with a port, a storage directory and a nats-server"
+    " configuration file. With {config:ADAPTER}, the command ADAPTER converts the settings from JSON to the server's"
+    " own format"
+)
+BADGE_HELP: Final = (
+    "write the score as an SVG badge: green for a pass with nothing excused or blocked, grey if inconclusive, else"
+    " yellow from 90%% and red below"
+)
 _FILES: Final = {
     "--nkey": ("nkey", "log in with the nkey seed in FILE"),
     "--creds": ("creds", "log in with the credentials (JWT and seed) in FILE"),
     "--tlsca": ("ca", "use TLS, and trust the certificate authority in FILE"),
     "--tlscert": ("cert", "use TLS, and present the client certificate in FILE"),
-    "--tlskey": ("key", "the private key of the client certificate"),
+    "--tlskey": ("key", "the unencrypted private key of the client certificate"),
 }
 """The URL option that each flag sets, and the flag's help text."""
 
@@ -32,13 +51,17 @@ def add_target_and_scorecard_flags(parser: argparse.ArgumentParser) -> None:
     level = f"test only these comma-separated levels, and fail if the server lacks one (repeatable): {names}"
     add("--level", type=_parse_levels, action="extend", default=[], metavar="LEVELS", help=level)
     add("--markdown", type=Path, metavar="FILE", help="write the scorecard as Markdown")
-    add("--badge", type=Path, metavar="FILE", help="write the score as an SVG badge")
+    add("--badge", type=Path, metavar="FILE", help=BADGE_HELP)
     add_login_and_tls_flags(parser)
 
 
 def add_login_and_tls_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags for logins and TLS, which have the same names as in the ``nats`` command."""
-    add = parser.add_argument_group("logins and TLS").add_argument
+    about = (
+        "A URL can hold the same settings: nats://USER:PASSWORD@host, nats://TOKEN@host, and\n"
+        "the options ?nkey=, ?creds=, ?ca=, ?cert=, ?key= and ?tls_first=1."
+    )
+    add = parser.add_argument_group("logins and TLS", about).add_argument
     add("--user", help="log in as this user; needs --password")
     add("--password", help="the password of --user")
     add("--token", help="log in with this token")

@@ -14,23 +14,11 @@ from pathlib import Path
 from typing import Final
 
 from refjs.core.types.profile import DEFAULT, RELEASES
+from refjs.support.release_names import find_release
+from refjs.support.release_names import resolve_to_patch_release as resolve_to_patch_release  # noqa: PLC0414 - public
 
 RECORD: Final = Path(__file__).with_name("releases.json")
 _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")
-
-
-def resolve_to_patch_release(text: str) -> str:
-    """Return the release that ``text`` names. A release line, such as ``2.12``, stands for its newest patch release.
-
-    Raises ``ValueError`` with a one-sentence message if the release is unknown.
-    """
-    found = text if text in RELEASES else _newest_patch_release(text)
-    if found is None:
-        lines = ", ".join(dict.fromkeys(_major_minor_version(release) for release in RELEASES))
-        raise ValueError(
-            f"Unknown release {text}: use one from {RELEASES[0]} to {RELEASES[-1]}, or a release line ({lines})"
-        )
-    return found
 
 
 def reference_release_for(version: str) -> str:
@@ -43,7 +31,7 @@ def reference_release_for(version: str) -> str:
     if version in RELEASES:
         return version
     parts = _RELEASE.fullmatch(version)
-    newest = None if parts is None else _newest_patch_release(parts[1])
+    newest = None if parts is None else find_release(parts[1])
     if parts is None or newest is None or int(parts[2]) < int(newest.rpartition(".")[2]):
         return DEFAULT.release
     return newest
@@ -82,11 +70,3 @@ def known_failure_baseline(release: str) -> dict[str, str]:
 def _record() -> dict[str, tuple[str, ...]]:
     failed = json.loads(RECORD.read_text(encoding="utf-8"))["failed"]
     return {vector: tuple(described["by"]) for vector, described in failed.items()}
-
-
-def _major_minor_version(release: str) -> str:
-    return release.rpartition(".")[0]
-
-
-def _newest_patch_release(line: str) -> str | None:
-    return next((release for release in reversed(RELEASES) if _major_minor_version(release) == line), None)

@@ -15,25 +15,49 @@ from refjs.control.fields import BYTES, CONFIG, FLAG, TEXTS, ControlError, Field
 from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
 from refjs.control.remote import Remote
 from refjs.core.types.quoting import escape_unprintable
+from refjs.support import vocabulary
+from refjs.support.help_text import add_command, group_commands
+from refjs.support.release_names import find_release
 
 OK: Final = 0
 REFUSED: Final = 1
 UNREACHABLE: Final = 3
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"
 _UNAVAILABLE: Final = 503
+_EXIT_CODES: Final = {
+    OK: "the server carried out the request",
+    REFUSED: "the request was refused",
+    2: "the command line is invalid",
+    UNREACHABLE: "no test server answered",
+}
+_TASKS: Final = {
+    "control the clock": ("advance", "next", "freeze", "unfreeze", "hold", "release", "timers"),
+    "inject faults into messages": ("fault", "faults", "heal"),
+    "inject faults into servers": (
+        "kill",
+        "power_failure",
+        "pause",
+        "partition",
+        "disk_full",
+        "slow_disk",
+        "hand_over",
+    ),
+    "find out what happened": ("problems", "explain", "warnings", "overview"),
+    "save and restore data": ("reset", "snapshot", "restore", "forget", "save", "load"),
+    "manage test servers": ("status", "create", "delete", "servers", "schemas"),
+}
 
 
 def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Add the ``ctl`` command and its subcommands."""
-    parser = subparsers.add_parser(
-        "ctl",
-        description="Control a server that was started with refjs serve --testing.",
-        epilog=f"If the server needs a token, set {TOKEN_VARIABLE}. Example: refjs ctl advance 1h",
-    )
+    does = "control a server that was started with refjs serve --testing"
+    about = f"If the server needs a token, set {TOKEN_VARIABLE}."
+    examples = ["ctl advance 1h", "ctl -s nats://127.0.0.1:4333 --server s1 kill"]
+    parser = add_command(subparsers, "ctl", does, about=about, examples=examples, exit_codes=_EXIT_CODES)
     _add_common_options(parser)
     commands = parser.add_subparsers(dest="ctl_command", required=True, metavar="OPERATION")
     for operation in OPERATIONS.values():
-        command = commands.add_parser(operation.name, help=operation.summary, description=operation.summary)
+        command = add_command(commands, operation.name, operation.summary, exit_codes=_EXIT_CODES)
         # Let argparse accept a negative duration, such as -1h, as a value.
         command._negative_number_matcher = re.compile(r"-[0-9.]")  # noqa: SLF001 - argparse has no public setting
         for field in operation.fields:
@@ -41,15 +65,35 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
         if "data" in operation.reply:
             command.add_argument("file", help="the file to write")
         _add_common_options(command)
+        vocabulary.keep_abbreviations(command, "--release")
+    group_commands(parser, commands, _TASKS)
+
+
+class _UrlOrId(argparse.Action):
+    """Stores the value of ``--server`` as a URL, or as the ID of a test server if it has no dot, colon or host name."""
+
+    def __call__(
+        self, _parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, flag: str | None = None
+    ) -> None:
+        is_url = flag in ("-s", "--url") or re.search(r"[.:]|^localhost$", str(values))
+        setattr(namespace, "url" if is_url else SERVER.name, values)
 
 
 def _add_common_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that may precede or follow the operation."""
     unset = argparse.SUPPRESS
-    where = f"the server's nats:// or http:// URL (default: $NATS_URL or {_DEFAULT_URL})"
-    parser.add_argument("-s", "--url", default=unset, help=where)
-    parser.add_argument("--server", default=unset, metavar="ID", help=SERVER.help)
-    parser.add_argument("--json", action="store_true", default=unset, help="print the reply as JSON")
+    where = (
+        f"the server's nats:// or http:// URL (default: $NATS_URL or {_DEFAULT_URL}); --server also takes the ID of a"
+        " test server that create has started there, such as s1, and can be given once for each"
+    )
+    vocabulary.add_server_option(parser, where, former="--url", action=_UrlOrId, default=unset)
+    vocabulary.add_json_option(parser, "print the reply as JSON", default=unset)
+
+
+def _name_test_server_profile(release: str) -> str:
+    """Return the control API's name for a release. The server refuses a release that it does not have."""
+    number = find_release(release)
+    return release if number is None else f"nats-{number.rpartition('.')[0]}"
 
 
 def _add_field_argument(parser: argparse.ArgumentParser, field: Field) -> None:
@@ -61,7 +105,14 @@ def _add_field_argument(parser: argparse.ArgumentParser, field: Field) -> None:
         settings = {"help": "the file to read", "metavar": "file"}
     if field.kind is CONFIG:
         settings = {"help": "a configuration file with accounts, users and limits", "metavar": "FILE"}
-    if field.positional:
+    if field.name == "profile":
+        about = (
+            "2.15 switches off all guarantees of refjs; test servers have only that release and safe (default: safe)"
+        )
+        vocabulary.add_release_option(
+            parser, about, former="--profile", dest="profile", parse=_name_test_server_profile
+        )
+    elif field.positional:
         many = "*" if field.kind is TEXTS else "?"
         parser.add_argument(field.name, nargs=None if field.required else many, **settings)
     elif field.kind is FLAG:

@@ -21,24 +21,29 @@ from refjs.explain.live.target import connect, find_system_target, find_target
 from refjs.explain.rules.answer import Question, QuestionError, check_question
 from refjs.explain.rules.causes import Symptom
 from refjs.explain.rules.phrases import describe_duration
+from refjs.support import vocabulary
+from refjs.support.help_text import add_command
 from refjs.support.lazy_names import missing_extra_message
 from refjs.support.terminal import escape_control_chars
 
 _DURATION_MAX: Final = 3600 * SECOND
 _DIGITS_MAX: Final = 19
+_EXIT_CODES: Final = {
+    0: "ok: no problem was found; the cause of a symptom may be an intended setting",
+    1: "warning: for example, messages have waited 30 s for a durable consumer's client, or have reached max_deliver",
+    2: "critical: for example, a stream has no quorum or is full, or a consumer only redelivers; or a flag is invalid",
+    3: "unknown: the server, its streams or its consumers could not be read",
+}
 
 
 def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Add the command and its flags."""
-    parser = subparsers.add_parser(
-        "explain",
-        description="Examine any JetStream server without changing it. Without a question, list its problems.",
-        epilog="Exit codes: 0 no problem, 1 warning, 2 critical, 3 the server could not be examined.",
-    )
-    parser.add_argument(
-        "url", nargs="?", metavar="URL", help="the server (default: NATS_URL, the selected context, or 127.0.0.1:4222)"
-    )
-    parser.add_argument("--json", action="store_true", help="print the answer as JSON")
+    does, about = "examine any JetStream server without changing it", "Without a question, list its problems."
+    examples = ["explain -s nats://127.0.0.1:4222", "explain --stream ORDERS --consumer billing"]
+    parser = add_command(subparsers, "explain", does, about=about, examples=examples, exit_codes=_EXIT_CODES)
+    where = "the server (default: NATS_URL, the selected context, or 127.0.0.1:4222)"
+    vocabulary.add_server_option_and_argument(parser, where)
+    vocabulary.add_json_option(parser, "print the answer as JSON")
     add = parser.add_argument_group("the question").add_argument
     add("--stream", default="", help="ask about this stream")
     add("--consumer", default="", help="ask about this consumer")
@@ -86,6 +91,7 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
         help="the wait for a response (default: 5s)",
     )
     add_login_and_tls_flags(parser)
+    vocabulary.keep_abbreviations(parser, "--server")
 
 
 def _add_web_page_flags(parser: argparse.ArgumentParser) -> None:

@@ -5,19 +5,21 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from typing import IO, TYPE_CHECKING, Final, final
+from typing import IO, Final, final
 
 from refjs.core.types.profile import DEFAULT, Profile, profile
 from refjs.oracle.asked_server import AskedServer
 from refjs.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
-
-if TYPE_CHECKING:
-    from typing import TypeAlias
-
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - argparse has no public name for this type
+from refjs.support import vocabulary
+from refjs.support.help_text import SubParsers, format_exit_codes
+from refjs.support.release_names import find_release
 
 _OK: Final = 0
 _WRONG_USAGE: Final = 2
+_EXIT_CODES: Final = {
+    _OK: "the input has ended; an invalid question is answered with the field error",
+    _WRONG_USAGE: "the command line is invalid",
+}
 _QUESTIONS: Final = "\n".join(f"  {op:<9}{', '.join(members)}" for op, members in OPS.items())
 _EXAMPLES: Final = f"""
 Each input line is one JSON question. Each output line is the answer: what the server sent to each client, and when its
@@ -33,7 +35,9 @@ The fields of each "op" (add "server" to use several servers):
 
 examples:
   refjs oracle < questions.jsonl
-  refjs oracle --as 2.12.8
+  refjs oracle --release 2.12
+
+{format_exit_codes(_EXIT_CODES)}
 """
 
 
@@ -87,19 +91,16 @@ def add_parser(subparsers: SubParsers) -> None:
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument(
-        "--as",
-        dest="release",
-        default=DEFAULT.release,
-        metavar="RELEASE",
-        help="behave like this nats-server release (default: %(default)s)",
-    )
+    which = f"behave like this nats-server release, such as 2.12 or 2.12.1 (default: {DEFAULT.release})"
+    vocabulary.add_release_option(parser, which, former="--as")
+    vocabulary.add_json_option(parser, "has no effect, because the answers are always JSON")
+    parser.set_defaults(release=DEFAULT.release)
 
 
 def run(args: argparse.Namespace) -> int:
     """Respond to oracle requests until stdin is closed."""
     try:
-        oracle = Oracle(profile(args.release))
+        oracle = Oracle(profile(find_release(args.release) or args.release))
     except ValueError as error:
         sys.stderr.write(f"refjs oracle: there is {error}\n")
         return _WRONG_USAGE

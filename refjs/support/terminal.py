@@ -98,6 +98,11 @@ class Progress:
         self._thread.join()
         self._erase_bar()
 
+    @property
+    def completed(self) -> int:
+        """The number of completed steps."""
+        return self._completed
+
     def advance(self, steps: int = 1) -> None:
         """Add ``steps`` to the number of completed steps."""
         with self._lock:

@@ -134,7 +134,7 @@ class Results:
     def check_seeds_storable(self, seeds: range) -> None:
         """Raise ``BadResultsError`` if the file cannot store these seeds."""
         if self._path.suffix == PARQUET and not -INT64_MAX - 1 <= seeds.start <= seeds.stop <= INT64_MAX + 1:
-            raise BadResultsError(f"Parquet stores seeds as signed 64-bit integers; change --first, or use {LINES}")
+            raise BadResultsError(f"Parquet stores seeds as signed 64-bit integers; change --seed, or use {LINES}")
 
     def add(self, row: Row) -> None:
         """Store a row, replacing any earlier row for the same run."""

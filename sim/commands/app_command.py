@@ -14,22 +14,28 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.guarantee import ON_NATS_SERVER
+from refjs.support.budget import Budget
 from refjs.support.lazy_names import missing_extra_message
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.app.timeline import timeline
 from sim.app_search import Observations, first_failure
 from sim.bad_input import BadInputError
+from sim.checkers.headline import describe_failure, describe_result
 from sim.checkers.verdict import Exit, Kind
 from sim.commands.plan_commands import plan_with_result
-from sim.commands.verdict_table import COLORS, format_result_json
+from sim.commands.verdict_table import format_result_json, print_headline
+from sim.limits import INT64_MAX
 from sim.programs.plan import FaultKind, load_program_plan
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.custom import load_application
 from sim.wording import format_count
 from sim.world.setup import Setup
 
+_SEEDS: Final = 100
 _REMARKS_MAX: Final = 5
+_PROGRAM_FAILURES: Final = {Kind.SAFETY: "exit", Kind.LIVENESS: "stalled", Kind.STUCK: "simulator"}
+"""The name in ``HARMS`` for each verdict on a command."""
 
 
 def run_app(args: Namespace) -> int:
@@ -41,7 +47,8 @@ def run_app(args: Namespace) -> int:
             raise BadInputError(f"--{name.replace('_', '-')} applies only {'without' if args.exec else 'with'} --exec")
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before the search, not after it
-    setup, seeds = parse_setup(args.profile, args.without), range(args.first, args.first + args.seeds)
+    args.seeds = args.seeds or (_SEEDS if args.budget is None else None)
+    setup, seeds = parse_setup(args.profile, args.without), range(args.seed, args.seed + (args.seeds or INT64_MAX))
     return (
         _simulate_application(args, setup, seeds)
         if args.exec is None
@@ -60,9 +67,9 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
     seen = Observations(only_assertions=args.only_assertions)
     with Progress(f"simulating {name}", args.seeds, unit="seeds") as progress:
         seen.on_failure = lambda seed: progress.update(description=f"seed {seed} fails; reducing its faults")
-        found = first_failure(scenario, seeds, args.profile, progress.advance, seen)
+        found = first_failure(scenario, Budget(args.budget).limit(seeds), args.profile, progress.advance, seen)
     if found is None:
-        return _print_success(args, format_count(args.seeds, "seed"), seen)
+        return _print_success(args, progress.completed, format_count(progress.completed, "seed"), seen)
     seed, failing = found
     if args.out:
         args.out.write_text(plan_with_result(failing).dump(), encoding="utf-8")
@@ -78,15 +85,18 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         lines.append(f"No fault was needed.{advice}")
     elif any(each.property_id == "exception" and not each.ok for each in failing.result.verdicts):
         lines.append("This error is not a failed assertion. To search past such errors, add --only-assertions.")
-    again = ["refjs", "sim", "app", name, "--first", str(seed), "--seeds", "1", "--verbose"]
-    options = {"--profile": args.profile, "--without": ",".join(setup.without), "--stop-after": args.stop_after}
+    again = ["refjs", "sim", "app", name, "--seed", str(seed), "--seeds", "1", "--verbose"]
+    options = {
+        "--release": args.profile and args.profile.number,
+        "--without": ",".join(setup.without),
+        "--stop-after": args.stop_after,
+    }
     again += [str(word) for option in options.items() if option[1] for word in option]
     again += [f"--args={args.args}"] if arguments else []
     if without := list_disabled_guarantees(setup):
         lines.append(f"These guarantees were off, as on nats-server: {', '.join(without)}.")
-    return _print_failing_run(
-        kind, seed, lines if args.verbose else [*lines, f"To see every event: {shlex.join(again)}"]
-    )
+    lines += [] if args.verbose else [f"To see every event: {shlex.join(again)}"]
+    return _print_failing_run(kind, describe_result(failing.result), seed, lines)
 
 
 def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) -> int:
@@ -101,15 +111,15 @@ def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) ->
             raise BadInputError("the plan kills the command; add --kill to allow that")
     with (
         sigterm_as_interrupt(),
-        Progress("running the command", None if plan else len(seeds), unit="seeds") as progress,
+        Progress("running the command", None if plan else args.seeds, unit="seeds") as progress,
     ):
         search = ProgramSearch(args.exec, without, args.kill, args.jobs or 1, args.timeout, progress.advance)
-        found = search.find_failure(seeds, plan)
+        found = search.find_failure(seeds, plan, Budget(args.budget))
     if found is None:
-        runs, args.seeds = (f"{REPLAYS} replays", 1) if plan else (format_count(args.seeds, "seed"), args.seeds)
-        return _print_success(
-            args, f"{runs} with {format_count(search.faults, 'fault')}", Observations(search.used_guarantees)
-        )
+        passed = 1 if plan else progress.completed
+        runs = f"{REPLAYS} replays" if plan else format_count(passed, "seed")
+        faults = format_count(search.faults, "fault")
+        return _print_success(args, passed, f"{runs} with {faults}", Observations(search.used_guarantees))
     run, names = found.run, (Path(f"refjs-plan-{number}.yaml") for number in count(1))
     out = args.out or args.plan or next(each for each in names if not each.exists())
     lines, seed = run.format_timeline(is_whole=args.verbose), run.plan.seed
@@ -120,20 +130,21 @@ def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) ->
         lines += [] if run.plan.faults else ["No fault was needed."]
         lines.append(f"The failure recurred in {found.recurred} of {REPLAYS} replays.")
         purpose = "To repeat it" if args.verbose else "To see every event"
-        _print_failing_run(run.kind, seed, [*lines, f"{purpose}, add: --plan {shlex.quote(str(out))} --verbose"])
+        lines.append(f"{purpose}, add: --plan {shlex.quote(str(out))} --verbose")
+        _print_failing_run(run.kind, describe_failure(run.kind, [_PROGRAM_FAILURES[run.kind]]), seed, lines)
     if out != args.plan:
         out.write_text(run.plan.to_yaml(), encoding="utf-8")
     return Exit[run.kind.name]
 
 
-def _print_success(args: Namespace, runs: str, seen: Observations) -> int:
+def _print_success(args: Namespace, passed: int, runs: str, seen: Observations) -> int:
     used = sorted(seen.used_guarantees)
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
         more = {name: value for name, value in optional.items() if value}
-        print(json.dumps({"verdict": "ok", "seeds": args.seeds} | more))
+        print(json.dumps({"verdict": "ok", "seeds": passed} | more))
         return Exit.OK
-    print(f"verdict: ok\nThe application passed {runs}.")
+    print_headline(make_console(), Kind.OK, f"passed: the application survived {runs}")
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
     for remark, seeds in islice(seen.remarks.items(), _REMARKS_MAX):
@@ -141,15 +152,15 @@ def _print_success(args: Namespace, runs: str, seen: Observations) -> int:
     if len(seen.remarks) > _REMARKS_MAX:
         print(f"  --json lists {format_count(len(seen.remarks) - _REMARKS_MAX, 'more remark')}.")
     if used:
-        print("It may have relied on guarantees that only refjs gives. Try --profile nats-2.15, or one of these:")
+        print("It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:")
     for each in used:
         print(f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}")
     return Exit.OK
 
 
-def _print_failing_run(kind: Kind, seed: int, lines: Iterable[str]) -> int:
+def _print_failing_run(kind: Kind, headline: str, seed: int, lines: Iterable[str]) -> int:
     console = make_console(soft_wrap=True)
-    console.print(Text.assemble("verdict: ", (kind.value, COLORS[kind]), f" (seed {seed})"))
+    print_headline(console, kind, f"{headline} (seed {seed})")
     for line in lines:
         console.print(Text(escape_control_chars(line)))
     return Exit[kind.name]

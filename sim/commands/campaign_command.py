@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import sys
 from argparse import Namespace
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, nullcontext
 from pathlib import Path
@@ -15,12 +16,14 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.units import SECOND
+from refjs.support.budget import Budget
 from refjs.support.processes.pool import defer_signals, sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
+from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
-from sim.commands.verdict_table import COLORS
+from sim.commands.verdict_table import COLORS, print_headline
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.ignored_settings import print_ignored_settings
@@ -65,7 +68,7 @@ def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
         raise BadPlanError("specify a scenario, or a plan that names one; `refjs sim list` shows the scenarios")
     scenario = scenario_named(args.scenario)
     if plan is not None:
-        print_ignored_settings(scenario, with_profile(complete(scenario, args.first, plan), args.profile))
+        print_ignored_settings(scenario, with_profile(complete(scenario, args.seed, plan), args.profile))
     return plan
 
 
@@ -78,16 +81,17 @@ class _Tally:
         self.new = 0
         self.not_ok = 0
         self._has_failure = False
-        self._next: int = args.first
+        self._next: int = args.seed
         self._is_printed: bool = args.json
         self._until_failure: bool = args.until_failure
+        self._budget = Budget(args.budget)
 
     def should_stop(self) -> bool:
-        """Return whether ``--until-failure`` is set and a run has failed.
+        """Return whether the budget is spent, or ``--until-failure`` is set and a run has failed.
 
         Data loss from faults that no cluster could survive does not count as a failure.
         """
-        return self._until_failure and self._has_failure
+        return (self._until_failure and self._has_failure) or (self.new > 0 and self._budget.is_spent())
 
     def add_run_result(self, row: Row, *, is_new: bool = True) -> None:
         """Add the result of a run that has just finished or that an earlier campaign saved."""
@@ -109,12 +113,12 @@ class _Tally:
 
 
 def _generate_seed_batches(args: Namespace, tally: _Tally) -> Iterator[range]:
-    """Yield the ranges of seeds to run: the requested range, or ranges of doubling size until a run fails."""
-    if args.seeds or not args.until_failure:
+    """Yield the ranges of seeds to run: the requested range, or ranges of doubling size until the search stops."""
+    if args.seeds or (not args.until_failure and args.budget is None):
         args.seeds = args.seeds or SEEDS
-        yield range(args.first, args.first + args.seeds)
+        yield range(args.seed, args.seed + args.seeds)
         return
-    first, size = args.first, SEEDS
+    first, size = args.seed, SEEDS
     while not tally.should_stop():
         yield range(first, first + size)
         # Each batch of seeds starts new worker processes, which takes about a second, so larger batches waste less
@@ -174,31 +178,47 @@ def _save_and_format_resume_hint(args: Namespace, rows: list[Row]) -> str:
             for row in rows:
                 results.add(row)
     words = ["refjs", "sim", "campaign", args.scenario, *(["--seeds", str(args.seeds)] if args.seeds else [])]
-    words += ["--first", str(args.first), *(["--until-failure"] if args.until_failure else [])]
-    words += _profile_arguments(args.profile)
+    words += ["--seed", str(args.seed), *(["--until-failure"] if args.until_failure else [])]
+    words += [] if args.budget is None else ["--budget", f"{args.budget:.10g}s"]
+    words += _release_arguments(args.profile)
     words += ["--plan", str(args.plan)] if args.plan else []
     words += ["--scheduler", args.scheduler] if args.scheduler else []
     return f"Interrupted; {format_count(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
 
 
-def _profile_arguments(profile: Release | None) -> list[str]:
+def _release_arguments(profile: Release | None) -> list[str]:
     """Return the command-line arguments that make the servers imitate a release."""
-    return ["--profile", profile] if profile else []
+    return ["--release", profile.number] if profile else []
 
 
 def _worst_outcome(rows: list[Row]) -> Kind:
     return min((row.kind for row in rows), key=SEVERITY.index, default=Kind.OK)
 
 
+def _describe_row(row: Row) -> str:
+    return "passed" if row.kind is Kind.OK else describe_failure(row.kind, row.violated)
+
+
+def _describe_campaign(rows: list[Row]) -> str:
+    """Return the headline, which names the worst harm and the number of runs that showed it."""
+    kind, runs = _worst_outcome(rows), format_count(len(rows), "run")
+    if kind is Kind.OK:
+        return f"passed: every checked property held in {runs}" if rows else "inconclusive: no run finished"
+    worst = describe_failure(kind, (name for row in rows if row.kind is kind for name in row.violated))
+    return f"{worst} ({sum(_describe_row(row) == worst for row in rows):,} of {runs})"
+
+
 def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: float) -> None:
     console, wanted = make_console(soft_wrap=True), args.seeds or 0
     bad = [row for row in rows if row.kind is not Kind.OK]
+    print_headline(console, _worst_outcome(rows), _describe_campaign(rows))
     for row in bad[:_FAILURES_SHOWN]:
         said = f" {', '.join(row.violated)}: {row.finding}"
         console.print(Text.assemble((f"seed {row.seed}", COLORS[row.kind]), escape_control_chars(said)))
     if len(bad) > _FAILURES_SHOWN:
         console.print(f"and {format_count(len(bad) - _FAILURES_SHOWN, 'more seed')}")
-    counts = ", ".join(f"{number} {kind.value}" for kind in Kind if (number := sum(row.kind is kind for row in rows)))
+    words = Counter(_describe_row(row).partition(":")[0] for row in rows)
+    counts = ", ".join(f"{number:,} {word}" for word, number in words.most_common())
     simulated = sum(row.simulated_ns for row in rows) / SECOND
     done = f"{len(rows):,} of {format_count(wanted, 'run')}" if wanted else format_count(len(rows), "run")
     console.print(
@@ -213,7 +233,7 @@ def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: flo
 
 def _format_shrink_or_save_hint(row: Row, plan: Path | None) -> str:
     """Return a message with the command that shrinks a failing run, or that saves the run if its plan was fixed."""
-    words = [row.scenario, "--seed", str(row.seed), *_profile_arguments(row.profile)]
+    words = [row.scenario, "--seed", str(row.seed), *_release_arguments(row.profile)]
     if plan is None:
         return f"To minimise the first failure: refjs sim shrink {shlex.join(words)} --out small.yaml"
     words += ["--plan", str(plan)]

@@ -1,16 +1,6 @@
 """``refjs sim``: run a scenario with one seed or many seeds, or check a recorded history.
 
-Exit codes:
-
-- 0: every checked property held.
-- 1: ``replay`` or ``diff`` found that two histories differ.
-- 2: the input was invalid.
-- 3: a safety property was violated.
-- 4: only liveness properties were violated.
-- 5: the run was stuck: simulated time stopped advancing, or the clients could never start.
-- 6: acknowledged messages were lost to faults that no cluster of the simulated size can survive.
-- 7: ``explore --start`` found nothing, but examined too little.
-- 130: the command was interrupted; the work completed so far is kept.
+This module defines the options, the help and the exit codes of every subcommand.
 """
 
 from __future__ import annotations
@@ -20,25 +10,27 @@ import json
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
-from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from rich.table import Table
 
 from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.profile import RELEASES
+from refjs.support import vocabulary
+from refjs.support.help_text import SubParsers, add_command, group_commands
+from refjs.support.release_names import find_release
 from refjs.support.terminal import escape_control_chars, make_console
+from refjs.support.vocabulary import Options, keep_abbreviations, make_count_parser
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.former_names import current_scenario_name
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
-from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
+from sim.wording import join_with_and
 from sim.world.releases import Release
-
-if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[ArgumentParser]  # noqa: SLF001 - it has no public name
 
 BAD_INPUT: Final = 2
 SEEDS_MAX: Final = 10_000_000
@@ -46,49 +38,42 @@ JOBS_MAX: Final = 1_024
 MINUTES_MAX: Final = 365 * 24 * 60
 _WHICH: Final = "a name from `refjs sim list`, or your own scenario as FILE.py:NAME"
 _JOBS: Final = f"number of worker processes (default: one per core; at most {JOBS_MAX:,})"
-_EXIT_CODES: Final = (
-    "exit codes: 0 all checked properties hold, 1 two histories differ, 2 invalid input, 3 safety violation, "
-    "4 liveness violation, 5 the run was stuck, 6 a loss that no cluster could prevent, 130 interrupted"
-)
+_RELEASES: Final = {each.number: each for each in reversed(Release) if each is not Release.SAFE}
+"""The nats-server releases that the simulator has, by number, with the oldest first."""
+_TASKS: Final = {
+    "test an application or a configuration": ("app", "whatif"),
+    "watch a failure": ("list", "run", "gallery"),
+    "search for failures": ("campaign", "explore"),
+    "study a saved run": ("shrink", "replay", "diff", "check"),
+}
+_INVALID: Final = {BAD_INPUT: "the input is invalid"}
+_ALWAYS: Final = _INVALID | {130: "interrupted"}
+_FAILURES: Final[dict[int, str]] = {
+    Exit.SAFETY: "failed: a safety property was violated; for example, a message was lost",
+    Exit.LIVENESS: "failed: the cluster did not make the required progress in time",
+    Exit.STUCK: "the run was stuck: simulated time stopped, the run did not end, or the clients could not start",
+    Exit.ALLOWED_LOSS: "allowed loss: the faults were more than any cluster of this size can survive",
+}
+_VERDICTS: Final = {0: "passed: every checked property held"} | _FAILURES | _ALWAYS
 
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``sim`` command and its subcommands. The caller passes the parsed arguments to ``run``."""
-    sim = subparsers.add_parser("sim", help="simulate clusters under faults and check the results", epilog=_EXIT_CODES)
+    about = "Run refjs sim COMMAND --help for the options and exit codes of a command."
+    sim = add_command(subparsers, "sim", "simulate clusters under faults and check the results", about=about)
     commands = sim.add_subparsers(dest="sim_command", required=True, metavar="COMMAND")
-    there = _add_subcommand(commands, "list", "list the scenarios", "list")
-    there.add_argument("--json", action="store_true", help="print one line of JSON per scenario")
-    there.set_defaults(sim_run=_list_scenarios)
-    one = _add_subcommand(commands, "run", "run a scenario or a plan", "run leader_crash --seed 7 --story")
-    one.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
-    one.add_argument("--seed", type=int, help="seed for the plan and all random delays (default: the plan's, or 1)")
-    one.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
-    one.add_argument("--trace", type=Path, metavar="FILE", help="play this JSON trace, such as one that a hunt saved")
-    size = "with --trace: the number of servers and of each stream's replicas (default: 1, a standalone server)"
-    one.add_argument("--servers", type=_make_bounded_int_parser(5), metavar="N", help=size)
-    _add_profile_option(one)
-    one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
-    _add_output_options(one)
-    _add_real_server_options(one)
-    one.set_defaults(sim_run=_make_lazy_command("run_command", "run_one"))
+    _add_list_command(commands)
+    _add_run_command(commands)
     _add_app_command(commands)
     _add_whatif_command(commands)
-    _add_plan_commands(commands)
-    again = _add_subcommand(commands, "check", "check a saved history", "check run.jsonl --json", "judge")
-    again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
-    again.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
-    again.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
-    _add_output_options(again)
-    again.set_defaults(sim_run=_make_lazy_command("run_command", "check_file"))
-    does = "reproduce published bugs of nats-server releases"
-    found = _add_subcommand(commands, "gallery", does, "gallery power_failure")
-    names = ", ".join(finding.name for finding in FINDINGS)
-    found.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
-    found.add_argument("--json", action="store_true", help="print one line of JSON per finding")
-    found.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
-    found.set_defaults(sim_run=_make_lazy_command("gallery_command", "show_gallery"))
+    _add_replay_command(commands)
+    _add_shrink_command(commands)
+    _add_diff_command(commands)
+    _add_check_command(commands)
+    _add_gallery_command(commands)
     _add_campaign_command(commands)
     _add_explore_command(commands)
+    group_commands(sim, commands, _TASKS)
 
 
 def _make_lazy_command(module: str, name: str) -> Command:
@@ -101,155 +86,275 @@ def _make_lazy_command(module: str, name: str) -> Command:
     return carry_out
 
 
-def _add_subcommand(commands: SubParsers, name: str, does: str, example: str, *aliases: str) -> ArgumentParser:
-    """Add a subcommand whose help text ends with an example."""
-    about = does[0].upper() + does[1:]
-    return commands.add_parser(
-        name, aliases=aliases, help=does, description=about, epilog=f"example: refjs sim {example}"
-    )
+def _add_list_command(commands: SubParsers) -> None:
+    codes = {0: "the scenarios were listed"} | _INVALID
+    parser = add_command(commands, "list", "list the scenarios", examples=["sim list"], exit_codes=codes)
+    parser.add_argument("--all", action="store_true", help="also list the scenarios that serve refjs's own tests")
+    vocabulary.add_json_option(parser, "print one line of JSON for every scenario")
+    parser.set_defaults(sim_run=_list_scenarios)
+
+
+def _add_run_command(commands: SubParsers) -> None:
+    examples = [
+        "sim run leader_crash --seed 7 --story",
+        "sim run power_failure --release 2.12 --picture run.png",
+        "sim run leader_crash --start 'nats-server -c {config}'",
+    ]
+    parser = add_command(commands, "run", "run a scenario or a plan", examples=examples, exit_codes=_VERDICTS)
+    parser.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
+    what = parser.add_argument_group("what to run")
+    vocabulary.add_seed_option(what, "the seed for the plan and all random delays (default: the plan's, or 1)")
+    _add_release_option(what)
+    what.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
+    what.add_argument("--trace", type=Path, metavar="FILE", help="play this JSON trace, such as one that a hunt saved")
+    size = "with --trace: the number of servers and of each stream's replicas (default: 1, standalone; at most 5)"
+    what.add_argument("--servers", type=make_count_parser(5), metavar="N", help=size)
+    output = _add_output_options(parser)
+    output.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
+    where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
+    _add_real_server_options(parser).add_argument("--keep", type=Path, metavar="FOLDER", help=where)
+    keep_abbreviations(parser, "--release")
+    parser.set_defaults(sim_run=_make_lazy_command("run_command", "run_one"))
 
 
 def _add_app_command(commands: SubParsers) -> None:
-    app = _add_subcommand(commands, "app", "run your own application under faults", "app shop.py:main --seeds 200")
+    codes = {
+        0: "passed: no seed made the application fail",
+        2: "the input is invalid, or the application cannot be tested in this way",
+        3: "failed: an assertion failed, main raised an exception, or the command's exit code was not 0",
+        4: "failed: the application did not end",
+        5: "inconclusive: refjs had an internal error, which says nothing about the application",
+    }
+    examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -count=1 ./...' --budget 10m"]
+    does, about = "run your own application under faults", "The search stops at the first failure, and shrinks it."
+    parser = add_command(commands, "app", does, about=about, examples=examples, exit_codes=_ALWAYS | codes)
     which = "a Python script, or its async function, which takes the server URLs or reads NATS_URL"
-    app.add_argument("application", nargs="?", metavar="FILE.py:FUNCTION", help=which)
-    app.add_argument(
-        "--seeds",
-        type=_make_bounded_int_parser(SEEDS_MAX),
-        default=100,
-        metavar="N",
-        help="number of seeds (default: 100)",
+    parser.add_argument("application", nargs="?", metavar="FILE.py:FUNCTION", help=which)
+    search = parser.add_argument_group("the search")
+    vocabulary.add_budget_option(search, "a run that has begun finishes, and shrinking takes extra time")
+    vocabulary.add_seeds_option(
+        search, "the number of seeds (default: 100, or unlimited with --budget)", most=SEEDS_MAX
     )
-    app.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
-    _add_profile_option(app)
+    vocabulary.add_seed_option(search, "the first seed", default=0, former="--first")
+    _add_release_option(search)
     which = f"switch off a guarantee that only refjs gives; can be repeated: {', '.join(Guarantee)}"
-    app.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
-    seconds = _make_bounded_int_parser(86_400)
-    how = "end a Python service that never returns after this simulated time"
-    app.add_argument("--stop-after", type=seconds, metavar="SECONDS", help=how)
-    app.add_argument("--args", metavar="WORDS", help="the Python program's own arguments, as in --args='-n 5 orders'")
-    how = "in Python, search on if a fault makes main raise an exception other than an assertion"
-    app.add_argument("--only-assertions", action="store_true", help=how)
-    app.add_argument("--out", type=Path, metavar="FILE", help="save the shrunk plan of a failure")
-    app.add_argument("--json", action="store_true", help="print the result as one JSON object")
-    app.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
-    real = app.add_argument_group(
-        "any language", "run a command in real time, against a new test cluster for each seed"
+    search.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
+    seconds = make_count_parser(86_400)
+    add = parser.add_argument_group("Python", "run the application in simulated time").add_argument
+    how = "end a service that never returns after this simulated time"
+    add("--stop-after", type=seconds, metavar="SECONDS", help=how)
+    add("--args", metavar="WORDS", help="the program's own arguments, as in --args='-n 5 orders'")
+    how = "search on if a fault makes main raise an exception other than an assertion"
+    add("--only-assertions", action="store_true", help=how)
+    how = "run a command in real time, against a new test cluster for each seed"
+    add = parser.add_argument_group("any language", how).add_argument
+    add("--exec", metavar="COMMAND", help="a shell command that connects to NATS_URL and exits with 0")
+    add("--kill", action="store_true", help="allow faults that kill the command with SIGKILL and start it again")
+    how = "runs at a time (default: 1, because a command may use fixed ports or files; at most 64)"
+    add("--jobs", type=make_count_parser(64), metavar="N", help=how)
+    how = (
+        "when a run counts as stalled (default: 90 s plus three times the run without faults, and 600 s for that run"
+        " or a saved plan)"
     )
-    real.add_argument("--exec", metavar="COMMAND", help="a shell command that connects to NATS_URL and exits with 0")
-    real.add_argument("--kill", action="store_true", help="allow faults that kill the command and start it again")
-    real.add_argument("--jobs", type=_make_bounded_int_parser(64), metavar="N", help="runs at a time (default: 1)")
-    how = "when a run counts as stalled (default: 90 s plus three times the run without faults)"
-    real.add_argument("--timeout", type=seconds, metavar="SECONDS", help=how)
-    real.add_argument("--plan", type=Path, metavar="FILE", help="repeat a saved plan instead of searching")
-    app.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
+    add("--timeout", type=seconds, metavar="SECONDS", help=how)
+    how = "play a saved plan three times instead of searching; a plan holds no command, so pass --exec too"
+    add("--plan", type=Path, metavar="FILE", help=how)
+    output = parser.add_argument_group("output")
+    how = "save the shrunk plan of a failure (default with --exec: refjs-plan-N.yaml)"
+    output.add_argument("--out", type=Path, metavar="FILE", help=how)
+    how = (
+        "print the result as one JSON object; a failure has verdict, seed, plan and timeline, and with --exec also"
+        " plan_file and replays (the numbers of failures and attempts)"
+    )
+    vocabulary.add_json_option(output, how)
+    output.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
+    keep_abbreviations(parser, "--budget", "--seed", "--release", "--stop-after", "--args", "--only-assertions")
+    parser.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
 
 
 def _add_whatif_command(commands: SubParsers) -> None:
     does = "predict the losses, stalls and duplicates that failures cause with your configuration"
-    ask = _add_subcommand(commands, "whatif", does, "whatif nats.conf stream.json consumer.json")
+    codes = {0: "the report was printed, even if it predicts a loss"} | _ALWAYS
+    examples = ["sim whatif nats.conf stream.json consumer.json"]
+    parser = add_command(commands, "whatif", does, examples=examples, exit_codes=codes)
     files = "nats.conf files, and the output of `nats stream info --json` and `nats consumer info --json`"
-    ask.add_argument("files", nargs="*", type=Path, metavar="FILE", help=files)
-    which = "simulate only this failure, such as kill or power_all; can be repeated"
-    ask.add_argument("--failure", action="append", metavar="NAME", help=which)
-    ask.add_argument(
-        "--seeds", type=_make_bounded_int_parser(1_000), default=8, metavar="N", help="runs per figure (default: 8)"
-    )
-    ask.add_argument(
-        "--servers",
-        type=_make_bounded_int_parser(9),
-        metavar="N",
-        help="cluster size (default: inferred from the files)",
-    )
-    ask.add_argument(
-        "--rate", type=_make_bounded_int_parser(100), metavar="N", help="messages per second (default: 3; at most 100)"
-    )
-    ask.add_argument(
-        "--work-ms",
-        type=_make_bounded_int_parser(60_000),
-        metavar="MS",
-        help="time to process a message (default: 200)",
-    )
-    ask.add_argument(
-        "--batch", type=_make_bounded_int_parser(1_000), metavar="N", help="messages per pull request (default: 10)"
-    )
-    ask.add_argument(
-        "--down", type=_make_bounded_int_parser(600), metavar="SECONDS", help="length of an outage (default: 20)"
-    )
-    release = "the nats-server release to model (default: nats-2.15)"
-    ask.add_argument("--profile", type=_parse_release, metavar="RELEASE", help=release)
-    ask.add_argument("--plans", type=Path, metavar="FOLDER", help="save the plan of each failure's worst run")
-    ask.add_argument("--jobs", type=_make_bounded_int_parser(JOBS_MAX), metavar="N", help=_JOBS)
-    ask.add_argument("--json", action="store_true", help="print the report as one JSON object")
-    ask.set_defaults(sim_run=_make_lazy_command("whatif_command", "run_whatif"))
+    parser.add_argument("files", nargs="*", type=Path, metavar="FILE", help=files)
+    cluster = parser.add_argument_group("the cluster and its failures")
+    which = "simulate only this failure, such as kill or power_all; can be repeated (default: all)"
+    cluster.add_argument("--failure", action="append", metavar="NAME", help=which)
+    size = "the cluster size (default: inferred from the files; at most 9)"
+    cluster.add_argument("--servers", type=make_count_parser(9), metavar="N", help=size)
+    length = "the length of an outage (default: 20; at most 600)"
+    cluster.add_argument("--down", type=make_count_parser(600), metavar="SECONDS", help=length)
+    _add_release_option(cluster, "the nats-server release to model (default: 2.15)")
+    add = parser.add_argument_group("the workload").add_argument
+    rate = "messages per second (default: 3; at most 100); the running time grows with the rate"
+    add("--rate", type=make_count_parser(100), metavar="N", help=rate)
+    work = "the time to process a message (default: 200); up to 20 workers per consumer start to keep up with the rate"
+    add("--work-ms", type=make_count_parser(60_000), metavar="MS", help=work)
+    add("--batch", type=make_count_parser(1_000), metavar="N", help="messages per pull request (default: 10)")
+    runs = parser.add_argument_group("runs and output")
+    count = "the runs behind each figure (default: 8); more seeds can find a worse case"
+    vocabulary.add_seeds_option(runs, count, most=1_000, default=8)
+    vocabulary.add_seed_option(runs, "the first seed; seed 0 has the worst timing for an fsync", default=0)
+    runs.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=_JOBS)
+    worst = "save the plan of each failure's worst run, which has the largest loss or else the longest stall"
+    runs.add_argument("--plans", type=Path, metavar="FOLDER", help=worst)
+    whole = "print the report as one JSON object, with the figures for refjs and the changes that did not help"
+    vocabulary.add_json_option(runs, whole)
+    keep_abbreviations(parser, "--seed", "--release")
+    parser.set_defaults(sim_run=_make_lazy_command("whatif_command", "run_whatif"))
 
 
-def _add_plan_commands(commands: SubParsers) -> None:
-    again = _add_subcommand(
-        commands, "replay", "rerun a saved plan or history and check that the result is identical", "replay plan.yaml"
+def _add_replay_command(commands: SubParsers) -> None:
+    does = "rerun a saved plan or history, and compare the results"
+    about = (
+        "One version of refjs always repeats a history exactly. If another version wrote the file, the history may"
+        " differ, so only the verdicts must agree."
     )
-    again.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
-    again.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
-    _add_verbose_option(again)
-    again.set_defaults(sim_run=_make_lazy_command("plan_commands", "replay"))
-    less = _add_subcommand(commands, "shrink", "reduce a failing plan to a minimal one", "shrink failing.yaml")
+    codes = {
+        0: "the result is the same, even if the run fails again, or the plan has no saved result",
+        1: "the history differs or, if another version wrote the file, the verdict differs",
+    }
+    examples = ["sim replay plan.yaml"]
+    parser = add_command(commands, "replay", does, about=about, examples=examples, exit_codes=codes | _ALWAYS)
+    parser.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
+    vocabulary.add_json_option(parser, "print the verdicts as one JSON object")
+    _add_verbose_option(parser)
+    parser.set_defaults(sim_run=_make_lazy_command("plan_commands", "replay"))
+
+
+def _add_shrink_command(commands: SubParsers) -> None:
+    codes = _FAILURES | {
+        2: "the input is invalid, or the run does not fail",
+        130: "interrupted; the smallest plan so far is kept",
+    }
+    examples = ["sim shrink failing.yaml", "sim shrink power_failure --release 2.12 --out small.yaml"]
+    parser = add_command(
+        commands, "shrink", "reduce a failing plan to a minimal one", examples=examples, exit_codes=codes
+    )
     which = "a plan, a history, or a scenario (a name or FILE.py:NAME) to run with --seed"
-    less.add_argument("what", metavar="FILE|SCENARIO", help=which)
-    less.add_argument("--seed", type=int, default=1, help="seed for the scenario (default: 1)")
-    _add_profile_option(less)
-    less.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
-    less.add_argument("--json", action="store_true", help="print the verdicts and the plan as one JSON object")
-    less.set_defaults(sim_run=_make_lazy_command("plan_commands", "shrink_plan"))
-    two = _add_subcommand(commands, "diff", "show the first difference between two runs", "diff one.jsonl other.yaml")
-    two.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
-    two.add_argument("other", type=Path, metavar="B", help="the history or plan to compare it with")
-    two.add_argument("--json", action="store_true", help="print the differences as one JSON object")
-    two.set_defaults(sim_run=_make_lazy_command("plan_commands", "diff"))
+    parser.add_argument("what", metavar="FILE|SCENARIO", help=which)
+    vocabulary.add_seed_option(parser, "the seed for the scenario", default=1)
+    _add_release_option(parser)
+    parser.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
+    vocabulary.add_json_option(parser, "print the verdicts and the plan as one JSON object")
+    parser.set_defaults(sim_run=_make_lazy_command("plan_commands", "shrink_plan"))
+
+
+def _add_diff_command(commands: SubParsers) -> None:
+    codes = {0: "the histories are identical", 1: "the histories differ"} | _ALWAYS
+    does, examples = "show the first difference between two runs", ["sim diff one.jsonl other.yaml"]
+    parser = add_command(commands, "diff", does, examples=examples, exit_codes=codes)
+    parser.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
+    parser.add_argument("other", type=Path, metavar="B", help="the history or plan to compare it with")
+    vocabulary.add_json_option(parser, "print the differences as one JSON object")
+    parser.set_defaults(sim_run=_make_lazy_command("plan_commands", "diff"))
+
+
+def _add_check_command(commands: SubParsers) -> None:
+    codes = _VERDICTS | {0: "passed, or inconclusive because the history has no evidence for any property"}
+    examples = ["sim check run.jsonl --json"]
+    parser = add_command(
+        commands, "check", "check a saved history", examples=examples, exit_codes=codes, aliases=["judge"]
+    )
+    parser.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
+    parser.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
+    parser.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
+    _add_output_options(parser)
+    parser.set_defaults(sim_run=_make_lazy_command("run_command", "check_file"))
+
+
+def _add_gallery_command(commands: SubParsers) -> None:
+    codes = {
+        0: "passed: each bug was reproduced, and refjs does not have it",
+        3: "failed: a bug was not reproduced as expected, or refjs has it",
+    }
+    does, examples = "reproduce published bugs of nats-server releases", ["sim gallery power_failure"]
+    parser = add_command(commands, "gallery", does, examples=examples, exit_codes=codes | _ALWAYS)
+    names = ", ".join(finding.name for finding in FINDINGS)
+    parser.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
+    vocabulary.add_json_option(parser, "print one line of JSON per finding")
+    parser.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
+    parser.set_defaults(sim_run=_make_lazy_command("gallery_command", "show_gallery"))
 
 
 def _add_campaign_command(commands: SubParsers) -> None:
-    example = "campaign chaos --seeds 10000 --out chaos.parquet"
-    many = _add_subcommand(
-        commands, "campaign", "run a scenario with many seeds, on all cores or on a Dask cluster", example
-    )
-    many.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
-    many.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan with every seed")
-    how_many = f"number of seeds (default: 100, or unlimited with --until-failure; at most {SEEDS_MAX:,})"
-    many.add_argument("--seeds", type=_make_bounded_int_parser(SEEDS_MAX), metavar="N", help=how_many)
-    many.add_argument("--until-failure", action="store_true", help="stop at the first run that fails")
-    many.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
-    _add_profile_option(many)
-    many.add_argument(
-        "--out", type=Path, metavar="FILE", help="save results to this .jsonl or .parquet file, or resume from it"
-    )
-    many.add_argument("--jobs", type=_make_bounded_int_parser(JOBS_MAX), metavar="N", help=_JOBS)
-    many.add_argument(
-        "--scheduler", default="", metavar="ADDRESS", help="address of a Dask scheduler, such as tcp://host:8786"
-    )
-    many.add_argument("--json", action="store_true", help="print one line of JSON per run, in seed order")
-    many.set_defaults(sim_run=_make_lazy_command("campaign_command", "run_campaign"))
+    does = "run a scenario with many seeds, on all cores or on a Dask cluster"
+    examples = ["sim campaign chaos --budget 10m", "sim campaign chaos --seeds 10000 --out chaos.parquet"]
+    codes = _VERDICTS | {130: "interrupted; the results are saved, and the output says how to resume"}
+    about = "The exit code is that of the worst run."
+    parser = add_command(commands, "campaign", does, about=about, examples=examples, exit_codes=codes)
+    parser.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
+    search = parser.add_argument_group("the search")
+    vocabulary.add_budget_option(search, "the runs that are under way at the end are dropped")
+    count = "the number of seeds (default: 100, or unlimited with --budget or --until-failure)"
+    vocabulary.add_seeds_option(search, count, most=SEEDS_MAX)
+    vocabulary.add_seed_option(search, "the first seed", default=0, former="--first")
+    how = "stop at the first run that fails; an allowed loss is no failure"
+    search.add_argument("--until-failure", action="store_true", help=how)
+    how = "run this YAML plan with every seed, so that only the random delays and timeouts vary"
+    search.add_argument("--plan", type=Path, metavar="FILE", help=how)
+    _add_release_option(search)
+    runs = parser.add_argument_group("workers and output")
+    runs.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=_JOBS)
+    where = "the address of a Dask scheduler, such as tcp://host:8786"
+    runs.add_argument("--scheduler", default="", metavar="ADDRESS", help=where)
+    where = "save the results to this .jsonl or .parquet file, or resume from it"
+    runs.add_argument("--out", type=Path, metavar="FILE", help=where)
+    vocabulary.add_json_option(runs, "print one line of JSON per run, in seed order")
+    keep_abbreviations(parser, "--budget", "--seed", "--release")
+    parser.set_defaults(sim_run=_make_lazy_command("campaign_command", "run_campaign"))
 
 
 def _add_explore_command(commands: SubParsers) -> None:
-    does = "search for bugs by mutating the plans that cover new code"
-    new = _add_subcommand(commands, "explore", does, "explore --minutes 10")
-    new.add_argument(
-        "--minutes",
-        type=_make_bounded_int_parser(MINUTES_MAX),
-        metavar="N",
-        help="time limit (default: run until interrupted)",
+    does = "search for bugs with random plans, in the simulator or on real servers"
+    about = (
+        "In the simulator, the search mutates the plans that cover new code. The exit code is that of the worst"
+        " failure; with --start, only confirmed findings count."
     )
-    new.add_argument("--runs", type=_make_bounded_int_parser(INT64_MAX), metavar="N", help="maximum number of runs")
-    where = "save plans in this folder, and resume from the plans in it (default: exploration)"
-    new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
-    jobs = f"{_JOBS}; with --start, the most clusters at once (default: 12 per core, up to 48)"
-    new.add_argument("--jobs", type=_make_bounded_int_parser(JOBS_MAX), metavar="N", help=jobs)
+    codes = _VERDICTS | {
+        0: "passed: no run failed; with --start, no finding was confirmed and enough was examined",
+        5: "a run was stuck; with --start, no plan could be completed",
+        7: "inconclusive: with --start, no finding was confirmed, but too little was examined",
+        130: "interrupted; the plans and reports so far are kept",
+    }
+    examples = ["sim explore --budget 10m", "sim explore --start 'nats-server -c {config}' --budget 30m"]
+    parser = add_command(commands, "explore", does, about=about, examples=examples, exit_codes=codes)
+    search = parser.add_argument_group("the search")
+    how = "with --start, allow at least 20m, because shrinking a failure takes about 10m (default: until interrupted)"
+    vocabulary.add_budget_option(search, how)
+    parse_minutes = make_count_parser(MINUTES_MAX)
+    vocabulary.add_former_option(search, "--minutes", dest="budget", type=lambda word: 60 * parse_minutes(word))
+    how = "play this many plans, and then finish investigating their failures"
+    search.add_argument("--runs", type=make_count_parser(INT64_MAX), metavar="N", help=how)
+    how = "the seed for generating plans (default: the current time); with --start, timing decides how they end"
+    vocabulary.add_seed_option(search, how)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
-    new.add_argument("--scenario", action="append", type=current_scenario_name, metavar="NAME", help=which)
-    new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
-    new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
-    _add_real_server_options(new, is_search=True)
-    new.set_defaults(sim_run=_make_lazy_command("explore_command", "run_exploration"))
+    search.add_argument("--scenario", action="append", type=current_scenario_name, metavar="NAME", help=which)
+    jobs = (
+        f"{_JOBS}; with --start, the most clusters at once (default: 12 per core, up to 48), of which those beyond"
+        " four start only while the CPU is less than 70%% busy"
+    )
+    search.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=jobs)
+    output = parser.add_argument_group("output")
+    where = (
+        "save plans in this folder, and resume from the plans in it; with --start, each finding gets a folder there"
+        " whose report is kept current (default: exploration)"
+    )
+    output.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
+    how = (
+        "print one line of JSON per violation; with --start, one per finding at the end, with kind, harm, finding,"
+        " confirmed, shared, shrunk, conditions, plans, plan, report, replays and script_runs (the numbers of failures"
+        " and attempts), and counts (with a control)"
+    )
+    vocabulary.add_json_option(output, how)
+    how = (
+        "how to start a server to compare with; only the failures that it does not share count (not with --upgrade-to)"
+    )
+    _add_real_server_options(parser).add_argument("--control", metavar="COMMAND", help=how)
+    keep_abbreviations(parser, "--budget", "--control")
+    parser.set_defaults(sim_run=_make_lazy_command("explore_command", "run_exploration"))
 
 
 def run(args: Namespace) -> int:
@@ -265,54 +370,54 @@ def run(args: Namespace) -> int:
     return BAD_INPUT
 
 
-def _add_output_options(parser: ArgumentParser) -> None:
-    parser.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
-    parser.add_argument("--history", type=Path, metavar="FILE", help="save the history as JSON lines")
-    parser.add_argument("--picture", type=Path, metavar="FILE", help="save a timeline of the run (.png, .svg or .pdf)")
-    parser.add_argument("--report", type=Path, metavar="FILE", help="save an interactive report (.html)")
-    parser.add_argument("--story", action="store_true", help="also print a timeline of the faults and their effects")
-    _add_verbose_option(parser)
+def _add_output_options(parser: ArgumentParser) -> Options:
+    output = parser.add_argument_group("output")
+    _add_verbose_option(output)
+    output.add_argument("--story", action="store_true", help="also print a timeline of the faults and their effects")
+    vocabulary.add_json_option(output, "print the verdicts as one JSON object")
+    output.add_argument("--history", type=Path, metavar="FILE", help="save the history as JSON lines")
+    output.add_argument("--picture", type=Path, metavar="FILE", help="save a timeline of the run (.png, .svg or .pdf)")
+    output.add_argument("--report", type=Path, metavar="FILE", help="save an interactive report (.html)")
+    return output
 
 
-def _add_real_server_options(parser: ArgumentParser, *, is_search: bool = False) -> None:
+def _add_real_server_options(parser: ArgumentParser) -> Options:
     real = parser.add_argument_group("real servers", "play in real time against processes on this machine")
-    real.add_argument("--start", metavar="COMMAND", help="how to start one server, such as 'nats-server -c {config}'")
-    real.add_argument("--upgrade-to", metavar="COMMAND", help="how to start a server after an `upgrade` fault")
+    how = (
+        "how to start one server, such as 'nats-server -c {config}'; {config} stands for its configuration file and"
+        " {name} for its name, such as n1; no shell is involved"
+    )
+    vocabulary.add_start_option(real, how)
+    how = (
+        "how to start a server after an `upgrade` fault; an upgrade to the plan's initial release is a rollback to"
+        " --start, and a search plans upgrades only with this option"
+    )
+    real.add_argument("--upgrade-to", metavar="COMMAND", help=how)
     real.add_argument("--config", type=Path, metavar="FILE", help="give the servers the tuning settings of this file")
-    where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
-    if is_search:
-        how = "how to start a server to compare with; only the failures that it does not share count"
-        real.add_argument("--control", metavar="COMMAND", help=how)
-    else:
-        real.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
+    return real
 
 
-def _add_verbose_option(parser: ArgumentParser) -> None:
-    parser.add_argument("-v", "--verbose", action="store_true", help="also print the verdict on every property")
+def _add_verbose_option(options: Options) -> None:
+    does = "also print the verdict on every property, and the reason if one was not checked"
+    options.add_argument("-v", "--verbose", action="store_true", help=does)
 
 
-def _add_profile_option(parser: ArgumentParser) -> None:
-    does = f"make the servers imitate a release: {', '.join(Release)}"
-    parser.add_argument("--profile", type=_parse_release, metavar="RELEASE", help=does)
+def _add_release_option(options: Options, does: str = "") -> None:
+    does = does or "make the servers imitate this nats-server release, or `safe` for refjs itself"
+    text = f"{does}; the simulator has {join_with_and(_RELEASES)}, and a line such as 2.12 selects the last of these"
+    vocabulary.add_release_option(options, text, former="--profile", dest="profile", parse=_parse_release)
 
 
 def _parse_release(text: str) -> Release:
-    try:
-        return Release(text)
-    except ValueError:
-        raise argparse.ArgumentTypeError(f"unknown release {text!r}; choose from {', '.join(Release)}") from None
-
-
-def _make_bounded_int_parser(most: int) -> Callable[[str], int]:
-    """Return an argument type that accepts the whole numbers from 1 to ``most``."""
-
-    def count(text: str) -> int:
-        with suppress(ValueError):
-            if 1 <= int(text) <= most:
-                return int(text)
-        raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {most:,}, not {text!r}")
-
-    return count
+    if text == Release.SAFE:
+        return Release.SAFE
+    line = text.rpartition(".")[0]
+    number = line if text in RELEASES and line in _RELEASES else find_release(text, tuple(_RELEASES))
+    if number is None:
+        raise argparse.ArgumentTypeError(
+            f"the simulator has only the releases {join_with_and(_RELEASES)} (and `safe`, which is refjs), not {text!r}"
+        )
+    return _RELEASES[number]
 
 
 def _list_scenarios(args: Namespace) -> int:
@@ -324,9 +429,15 @@ def _list_scenarios(args: Namespace) -> int:
     table = Table(box=None, pad_edge=False)
     for title in ("scenario", "servers", "question"):
         table.add_column(title)
-    for scenario in SCENARIOS.values():
-        table.add_row(scenario.name, str(scenario.setup.servers), scenario.question)
-    make_console().print(table)
+    for scenario in sorted(SCENARIOS.values(), key=lambda each: each.name in INTERNAL_SCENARIOS):
+        if args.all or scenario.name not in INTERNAL_SCENARIOS:
+            table.add_row(scenario.name, str(scenario.setup.servers), scenario.question)
+    console, count = make_console(), len(INTERNAL_SCENARIOS)
+    console.print(table)
+    if args.all:
+        console.print(f"The last {count} scenarios serve refjs's own tests.", style="dim")
+    else:
+        console.print(f"--all adds the {count} scenarios that serve refjs's own tests.", style="dim")
     return Exit.OK
 
 

@@ -7,26 +7,26 @@ from argparse import Namespace
 from collections import Counter
 from contextlib import closing
 from pathlib import Path
-from time import monotonic, time_ns
-from typing import Final, final
+from time import time_ns
+from typing import final
 
 import msgspec
 from rich.text import Text
 
 from refjs.core.types.rng import Rng
+from refjs.support.budget import Budget
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.bad_input import BadInputError
+from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED
-from sim.commands.verdict_table import COLORS
+from sim.commands.verdict_table import COLORS, print_headline
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.shrinking import plan_size
 from sim.wording import format_count
-
-_MINUTE: Final = 60
 
 
 def run_exploration(args: Namespace) -> int:
@@ -63,6 +63,7 @@ def run_exploration(args: Namespace) -> int:
             except KeyboardInterrupt:
                 interrupted = True
     if not args.json:
+        print_headline(make_console(), journal.worst_verdict(), journal.describe_verdict())
         print(f"{journal.progress_summary()}; resume with: refjs sim explore --out {args.out}")
     return INTERRUPTED if interrupted else Exit[journal.worst_verdict().name]
 
@@ -76,7 +77,8 @@ class _Journal:
         self._corpus = corpus
         self._kinds: Counter[Kind] = Counter()
         self._files: Counter[str] = Counter()
-        self._until = monotonic() + args.minutes * _MINUTE if args.minutes else None
+        self._violated: dict[Kind, set[str]] = {}
+        self._budget = Budget(args.budget)
         self._shrinking = 0
 
     def record_run(self, run: Execution, progress: Progress) -> None:
@@ -90,6 +92,7 @@ class _Journal:
                 self._print_failing_run(run, self._save_failing_plan(run))
             return
         self._kinds[run.kind] += 1
+        self._violated.setdefault(run.kind, set()).update(run.violated_properties)
         if run.is_new_failure:
             self._shrinking += 1
             with progress.paused():
@@ -99,11 +102,19 @@ class _Journal:
         """Return whether the time or run limit is reached and every violation has been shrunk and reported."""
         runs: int | None = self._args.runs
         is_spent = runs is not None and self._kinds.total() >= runs
-        return (is_spent or (self._until is not None and monotonic() > self._until)) and not self._shrinking
+        return (is_spent or self._budget.is_spent()) and not self._shrinking
 
     def worst_verdict(self) -> Kind:
         """Return the worst verdict on any run."""
         return min(self._kinds, key=SEVERITY.index, default=Kind.OK)
+
+    def describe_verdict(self) -> str:
+        """Return the headline of the search."""
+        if not self._kinds:
+            return "inconclusive: no run finished"
+        if (kind := self.worst_verdict()) is not Kind.OK:
+            return describe_failure(kind, self._violated[kind])
+        return f"passed: every checked property held in {format_count(self._kinds.total(), 'run')}"
 
     def progress_summary(self) -> str:
         """Return a one-line summary of the exploration's progress."""
@@ -133,8 +144,9 @@ class _Journal:
                 print(msgspec.json.encode(fields).decode(), flush=True)
             return
         if path is None:
-            title = Text(f"{run.kind}, {', '.join(run.violated_properties)}: ", COLORS[run.kind])
-            console.print(Text.assemble(title, escape_control_chars(run.finding)))
+            title = Text(describe_failure(run.kind, run.violated_properties), COLORS[run.kind])
+            details = f"{', '.join(run.violated_properties)}: {run.finding}"
+            console.print(Text.assemble(title, "\n  ", escape_control_chars(details)))
             return
         faults, publishes, _, _ = plan_size(run.plan)
         small = f"{format_count(faults, 'fault')} and {format_count(publishes, 'publish')}"

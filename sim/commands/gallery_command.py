@@ -11,10 +11,13 @@ from rich.text import Text
 
 from refjs.support.terminal import Progress, make_console
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import Exit
+from sim.checkers.headline import describe_harm
+from sim.checkers.verdict import Exit, Kind
 from sim.commands.plan_commands import plan_with_result
+from sim.commands.verdict_table import print_headline
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import Reproduction, show
+from sim.wording import format_count, join_with_and
 
 AS_EXPECTED: Final = {True: Text("as expected", style="green"), False: Text("not as expected", style="bold red")}
 
@@ -49,6 +52,11 @@ class UnknownFindingError(BadInputError):
 def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
     """Print a table of the property that each published bug violates, followed by the violation texts."""
     console = make_console()
+    if unexpected := [shown.finding.name for shown in reproductions if not shown.as_expected]:
+        print_headline(console, Kind.SAFETY, f"failed: {join_with_and(unexpected)} did not end as expected")
+    else:
+        bugs = format_count(len(reproductions), "published bug")
+        print_headline(console, Kind.OK, f"passed: the simulator reproduced {bugs}, and refjs was not affected")
     table = Table(box=None, pad_edge=False)
     for title in ("finding", "release", "expected", "found", "2.15", "refjs", ""):
         table.add_column(title)
@@ -64,6 +72,8 @@ def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
         finding = shown.finding
         console.print(Text.assemble(f"\n{finding.name}", f"  {finding.link}", style="bold"))
         console.print(f"  {finding.story}")
+        if shown.evidence:
+            console.print(f"  Harm: {describe_harm([finding.property_id])}.")
         console.print(f"  {shown.evidence or 'not reproduced'}", style="dim")
 
 

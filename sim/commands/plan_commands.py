@@ -17,11 +17,13 @@ import msgspec
 from msgspec.structs import replace
 from rich.console import Console
 
+from refjs import __version__
 from refjs.core.types.saved_text import as_utf8
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.analysis.divergence import first_divergence, plan_differences
-from sim.checkers.verdict import CheckResult, Exit
-from sim.commands.verdict_table import format_result_json, print_verdict
+from sim.checkers.headline import describe_failure, describe_result
+from sim.checkers.verdict import CheckResult, Exit, Kind
+from sim.commands.verdict_table import format_result_json, print_headline, print_verdict
 from sim.histories.history import History, load
 from sim.histories.records import Began, Record
 from sim.pictures import story
@@ -68,8 +70,12 @@ def check_saved_history(history: History, name: str = "") -> CheckResult:
 
 def plan_with_result(outcome: Run) -> Plan:
     """Return a run's plan together with its result, so that ``replay`` can later compare against that result."""
-    violated = tuple(verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok)
-    return replace(outcome.plan, came_to=RecordedResult(outcome.result.kind, outcome.history.fingerprint(), violated))
+    return replace(outcome.plan, came_to=_record_result(outcome.result, outcome.history))
+
+
+def _record_result(result: CheckResult, history: History) -> RecordedResult:
+    violated = tuple(verdict.property_id for verdict in result.verdicts if not verdict.ok)
+    return RecordedResult(result.kind, history.fingerprint(), violated, history.written_by)
 
 
 def read_plan_or_history(path: Path) -> Kept:
@@ -91,30 +97,53 @@ def run_plan(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
 
 
 def replay(args: Namespace) -> int:
-    """Rerun a saved plan or history, and report whether the new history is identical."""
+    """Rerun a saved plan or history. The histories must be identical or, across versions, the verdicts the same."""
     with Progress(f"replaying {args.file}"):
         kept = read_plan_or_history(args.file)
-        outcome = run_plan(_require_replayable_plan(kept, args.file))
-    same = kept.fingerprint == outcome.history.fingerprint()
+        plan = _require_replayable_plan(kept, args.file)
+        outcome, saved = run_plan(plan), plan.came_to
+        if kept.history is not None:
+            saved = _record_result(check_saved_history(kept.history, plan.scenario), kept.history)
+    new = _record_result(outcome.result, outcome.history)
+    same = kept.fingerprint == new.history
+    same_verdict = saved is not None and _describe_recorded_verdict(saved) == _describe_recorded_verdict(new)
     if args.json:
         more = {"scenario": outcome.scenario, "seed": outcome.seed, "expected": kept.fingerprint, "same": same}
+        more |= {"same_verdict": same_verdict, "written_by": (saved and saved.refjs) or None}
         print(format_result_json(outcome.result, outcome.history, **more))
     else:
-        console, fingerprint = make_console(), outcome.history.fingerprint()[:16]
+        console = make_console()
         print_verdict(console, outcome.result, verbose=args.verbose)
-        if same:
-            console.print(f"The history is identical: fingerprint {kept.fingerprint[:16]}")
-        elif kept.fingerprint:
-            console.print(
-                escape_control_chars(
-                    f"The history differs: fingerprint {fingerprint}, expected {kept.fingerprint[:16]}"
-                )
-            )
-            if kept.history is not None:
-                _print_divergence(console, kept.history, outcome.history)
-        else:
-            console.print(f"The plan has no saved result to compare with. This run's fingerprint is {fingerprint}.")
-    return Exit.OK if same or not kept.fingerprint else DIFFERENT
+        for line in _compare_recorded_results(saved, new):
+            console.print(escape_control_chars(line), soft_wrap=True)
+        if kept.history is not None and kept.history.written_by == __version__:
+            _print_divergence(console, kept.history, outcome.history)
+    if saved is None or not saved.history or same:
+        return Exit.OK
+    return Exit.OK if saved.refjs != __version__ and same_verdict else DIFFERENT
+
+
+def _describe_recorded_verdict(result: RecordedResult) -> str:
+    if result.verdict == Kind.OK:
+        return "passed"
+    return describe_failure(Kind(result.verdict), result.violated) if result.verdict in tuple(Kind) else result.verdict
+
+
+def _compare_recorded_results(saved: RecordedResult | None, new: RecordedResult) -> list[str]:
+    """Return the sentences that compare a replay with the saved run."""
+    if saved is None or not saved.history:
+        return [f"The plan has no saved result to compare with. This run's fingerprint is {new.history[:16]}."]
+    if saved.history == new.history:
+        return [f"The history is identical: fingerprint {new.history[:16]}"]
+    if saved.refjs == new.refjs:
+        return [f"The history differs: fingerprint {new.history[:16]}, expected {saved.history[:16]}"]
+    writer = f"refjs {saved.refjs}" if saved.refjs else "an earlier version of refjs"
+    before = _describe_recorded_verdict(saved)
+    is_same = before == _describe_recorded_verdict(new)
+    return [
+        f"This file was written by {writer}, so its history may differ from that of {new.refjs}.",
+        "The verdict is the same." if is_same else f'The verdict differs. It was "{before}".',
+    ]
 
 
 def diff(args: Namespace) -> int:
@@ -208,6 +237,7 @@ def _format_record(record: Record | None) -> str:
 
 def _print_shrunk_plan(failing: Run, best: Run, out: Path | None) -> None:
     console = make_console(soft_wrap=True)
+    print_headline(console, best.result.kind, describe_result(best.result))
     console.print(f"Reduced {_describe_plan_size(failing.plan)} to {_describe_plan_size(best.plan)}:", style="bold")
     for line in (*in_words(best.plan), *story.describe_script_steps(best.plan)):
         console.print(f"  {escape_control_chars(line)}")

@@ -21,12 +21,14 @@ from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
+from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import SEVERITY, Exit
 from sim.commands.campaign_command import INTERRUPTED
 from sim.commands.real_coverage import INCONCLUSIVE, describe_coverage, list_doubts
 from sim.limits import INT64_MAX
 from sim.real.causes import list_fault_kinds_and_features
 from sim.real.fleet import Installation
+from sim.real.harms import HARM_TYPES
 from sim.real.processes import parse_command
 from sim.real.runner import parse_server_launch_options
 from sim.real.search.findings import Finding
@@ -79,16 +81,28 @@ def explore_real_servers(args: Namespace) -> int:
         folders.sync_findings_to_disk(search.findings.all)
     for name, history in search.other_histories.items():
         (args.out / f"other-{name}.jsonl").write_bytes(history)
+    doubts = list_doubts(search, args.runs)
+    print(_describe_verdict(search, doubts), file=sys.stderr if args.json else sys.stdout)
     _print_findings(search, folders, as_json=args.json)
     _print_to_stderr(describe_coverage(search, has_control=control is not None))
     if is_interrupted:
         return INTERRUPTED
     if kinds := [each.report.harm.kind for each in search.findings.all if each.is_confirmed]:
         return Exit[min(kinds, key=SEVERITY.index).name]
-    if doubts := list_doubts(search, args.runs):
+    if doubts:
         _print_to_stderr(f"The result is inconclusive. {' '.join(doubts)}")
         return INCONCLUSIVE if search.played else Exit.STUCK
     return Exit.OK
+
+
+def _describe_verdict(search: Search, doubts: list[str]) -> str:
+    """Return the headline, which names the worst harm among the confirmed findings."""
+    if harms := [each.report.harm for each in search.findings.all if each.is_confirmed]:
+        worst = min(harms, key=lambda each: (SEVERITY.index(each.kind), list(HARM_TYPES).index(each.name)))
+        return describe_failure(worst.kind, [worst.example.partition(":")[0]])
+    if doubts:
+        return "inconclusive: no finding was confirmed, but too little was examined"
+    return f"passed: no finding was confirmed in {format_count(search.played, 'plan')}"
 
 
 def _detect_control_version(control: Installation) -> tuple[str, bool]:
@@ -109,13 +123,13 @@ def _parse_version(version: str) -> list[int]:
 
 
 def _run_search(args: Namespace, search: Search, pool: Pool[Any], folders: _Folders, jobs: int) -> None:
-    began, limit, gauge = monotonic(), 60 * (args.minutes or INT64_MAX), LoadGauge()
+    began, limit, gauge = monotonic(), INT64_MAX if args.budget is None else args.budget, LoadGauge()
     with Progress("exploring") as progress:
-        while (spent := (monotonic() - began) / limit) < 1:
+        while (spent := monotonic() - began) < limit:
             while pool.has_result():
                 search.process_next_result()
             if pool.pending < (jobs if gauge.can_start_another_cluster() else min(jobs, _CLUSTERS_MIN)):
-                search.start_next_task(args.runs or INT64_MAX, is_ending=spent > 1 - _FINAL_SHARE)
+                search.start_next_task(args.runs or INT64_MAX, is_ending=spent > limit * (1 - _FINAL_SHARE))
             if not pool.pending or (not search.played and search.obstacles.total() >= _OBSTACLES_MAX):
                 return
             folders.sync_findings_to_disk(search.findings.all)

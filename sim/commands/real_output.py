@@ -29,12 +29,12 @@ def real_run_as_dict(real: RealRun) -> dict[str, object]:
 
 
 def print_run_result(real: RealRun, report: Report | None, *, verbose: bool) -> None:
-    """Print the worst harm, the verdict, the steps that were not played, and where the files were kept."""
+    """Print the verdict, the size of the worst harm, the steps that were not played, and where the files were kept."""
     console, run = make_console(soft_wrap=True), real.run
-    if report is not None:
-        console.print(Text(report.harm.sentence, "bold"))
     brief = CheckResult(tuple(replace(each, findings=each.findings[:1]) for each in run.result.verdicts))
     print_verdict(console, run.result if verbose else brief, verbose=verbose)
+    if report is not None:
+        console.print(Text(report.harm.sentence, "bold"))
     faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
     sizes = [
         f"{format_count(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",

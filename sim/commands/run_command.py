@@ -95,7 +95,7 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
     from sim.real.runner import run_real  # noqa: PLC0415
 
     if args.profile is not None:
-        raise UsageError("--profile applies only to simulated servers; choose the release with --start")
+        raise UsageError("--release applies only to simulated servers; choose the release with --start")
     with Progress(f"playing {scenario.name} against real servers for {plan.end_ms / 1000:.0f} s"):
         options = {"config": args.config, "keep": args.keep}
         real = run_real(scenario, seed, plan, start=args.start, upgrade_to=args.upgrade_to or "", **options)

@@ -10,6 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.support.terminal import escape_control_chars
+from sim.checkers.headline import describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
@@ -23,9 +24,16 @@ COLORS: Final = {
 }
 
 
+def print_headline(console: Console, kind: Kind, headline: str) -> None:
+    """Print the first line of a command's output, whose first words are the verdict."""
+    word, colon, rest = escape_control_chars(headline).partition(":")
+    color = "yellow" if word == "inconclusive" else COLORS[kind]
+    console.print(Text.assemble((word, color), colon, rest), soft_wrap=True)
+
+
 def print_verdict(console: Console, result: CheckResult, *, verbose: bool = False) -> None:
-    """Print the verdict, the violations and a count of the checked properties; ``verbose`` adds the property table."""
-    console.print(Text.assemble("verdict: ", (result.kind.value, COLORS[result.kind])))
+    """Print the verdict and the violations; ``verbose`` adds the property table and its counts."""
+    print_headline(console, result.kind, describe_result(result))
     for verdict in result.verdicts:
         for finding in verdict.findings:
             console.print(
@@ -36,9 +44,8 @@ def print_verdict(console: Console, result: CheckResult, *, verbose: bool = Fals
         console.print(Text(f"No cluster could prevent this loss: {escape_control_chars(note)}."), soft_wrap=True)
     if verbose:
         console.print(_build_property_table(result))
-    hint = "" if verbose else " (--verbose lists them)"
-    counts = summarise_checks(result)
-    console.print(Text(f"{counts[0].upper()}{counts[1:]}{hint}."), soft_wrap=True)
+        counts = summarise_checks(result)
+        console.print(Text(f"{counts[0].upper()}{counts[1:]}."), soft_wrap=True)
 
 
 def _build_property_table(result: CheckResult) -> Table:

@@ -27,7 +27,7 @@ def run_whatif(args: Namespace) -> int:
     """Simulate the failures for every stream in the files, and print the reports. A predicted loss is no error."""
     release: Release = args.profile or COMPARED_RELEASE
     if release is Release.SAFE:
-        raise BadSettingsError("--profile selects the nats-server release; --json includes the figures for refjs")
+        raise BadSettingsError("--release selects the nats-server release; --json includes the figures for refjs")
     failures = _look_up_failures_by_name(args.failure)
     given = {
         "rate": args.rate,
@@ -53,9 +53,8 @@ def run_whatif(args: Namespace) -> int:
             if runs and len(stages) > 1:
                 progress.update(description="simulating failures and changed settings")
 
-        study = Study(
-            failures, load, release, range(args.seeds), pool, planned, progress.advance, includes_refjs=args.json
-        )
+        seeds = range(args.seed, args.seed + args.seeds)
+        study = Study(failures, load, release, seeds, pool, planned, progress.advance, includes_refjs=args.json)
         for settings, notes in streams:
             report, plans = study.run_trials_and_build_report(settings, notes)
             reports.append(report)

@@ -16,6 +16,7 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
+from refjs import __version__
 from refjs.core.types.rng import Rng
 from refjs.support.core_build import COMPILED
 from sim.campaigns.pool import Pool
@@ -194,7 +195,7 @@ def _summarize_run(outcome: Run, coverage: frozenset[str]) -> Execution:
     bad = [verdict for verdict in result.verdicts if verdict.kind is result.kind and not verdict.ok]
     violated = tuple(verdict.property_id for verdict in bad)
     plan = complete(scenario_named(outcome.scenario), outcome.seed, outcome.plan)
-    plan = replace(plan, came_to=RecordedResult(result.kind, outcome.history.fingerprint(), violated))
+    plan = replace(plan, came_to=RecordedResult(result.kind, outcome.history.fingerprint(), violated, __version__))
     return Execution(plan, result.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
 
 

@@ -8,6 +8,7 @@ of the run.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
+from refjs import __version__
 from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import Nanos, Seq
 from sim.bad_input import BadInputError
@@ -50,13 +52,15 @@ class BadHistoryError(BadInputError):
 class History:
     """The records of one run, in order. ``capture`` holds extra data for diagrams, if capturing was enabled."""
 
-    __slots__ = ("_operations", "_refusals", "_world", "capture", "records")
+    __slots__ = ("_operations", "_refusals", "_world", "capture", "records", "written_by")
 
     def __init__(
         self, world: Scheduler | None = None, records: Iterable[Record] = (), capture: Capture | None = None
     ) -> None:
         self.records: list[Record] = list(records)
         self.capture = capture
+        self.written_by: str = __version__
+        """The version of refjs that made the run, or an empty string if a loaded file does not name one."""
         self._world = world
         self._operations = 0
         self._refusals = Refusals()
@@ -136,8 +140,15 @@ class History:
         return state.hexdigest()
 
     def save(self, path: Path) -> None:
-        """Write the history to a file as JSON lines. Raise ``OSError`` if the file cannot be written."""
-        path.write_bytes(b"".join(line + b"\n" for line in self.lines()))
+        """Write the history to a file as JSON lines. Raise ``OSError`` if the file cannot be written.
+
+        The first line gets the version as its field ``refjs``. The version is no part of the record, so that the same
+        run has the same fingerprint in two versions.
+        """
+        lines = list(self.lines())
+        if lines and self.written_by:
+            lines[0] = lines[0][:-1] + b',"refjs":' + msgspec.json.encode(self.written_by) + b"}"
+        path.write_bytes(b"".join(line + b"\n" for line in lines))
 
 
 def load(path: Path, *, require_end: bool = False) -> History:
@@ -148,6 +159,7 @@ def load(path: Path, *, require_end: bool = False) -> History:
     records: list[Record] = []
     begun: dict[int, Invoked | Reading | Requested] = {}
     ended: set[int] = set()
+    version: object = None
     for number, line in enumerate(as_utf8(path.read_bytes()).splitlines(), start=1):
         if not line.strip():
             continue  # text editors often add blank lines
@@ -158,12 +170,16 @@ def load(path: Path, *, require_end: bool = False) -> History:
                 _check_seq_may_be_omitted(record, begun[record.operation])
         except BadRecordError as error:
             raise BadHistoryError(f"{path}, line {number}: {error}") from error
+        if not records:
+            version = json.loads(line).get("refjs")
         records.append(record)
     if not records:
         raise BadHistoryError(f"{path} is empty: {_FIRST_LINE}")
     if require_end and not any(map(_can_end_history, reversed(records))):
         raise BadHistoryError(f"{path} is cut off: it has no `ended` record (use --partial to check it anyway)")
-    return History(records=records)
+    history = History(records=records)
+    history.written_by = version if isinstance(version, str) else ""
+    return history
 
 
 def _can_end_history(record: Record) -> bool:

@@ -18,7 +18,7 @@ from sim.analysis.kills import kill_kind
 from sim.analysis.lanes import Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
-from sim.checkers.scope import summarise_checks
+from sim.checkers.headline import describe_result
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush, Bridge, Partition, Ring, describe
 from sim.histories.history import History
@@ -316,13 +316,13 @@ def _describe_deliveries(evidence: Evidence) -> str:
 
 def _describe_verdict(result: CheckResult) -> str:
     broken = [verdict for verdict in result.verdicts if not verdict.ok]
-    said = summarise_checks(result)
+    said = describe_result(result)
     sentences = [f"{verdict.property_id} is violated: {verdict.findings[0]}." for verdict in broken[:_VIOLATIONS_SHOWN]]
     if result.kind is Kind.ALLOWED_LOSS:
         sentences.append(
             f"No cluster could prevent this loss: {next(verdict.note for verdict in broken if verdict.note)}."
         )
-    return " ".join([*sentences, f"{said[0].upper()}{said[1:]}."])
+    return " ".join([f"{said[0].upper()}{said[1:]}.", *sentences])
 
 
 def _leaders_of_first_stream(evidence: Evidence) -> list[tuple[Span, str]]:

@@ -26,12 +26,11 @@ from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, Publish, collect
-from sim.checkers.scope import summarise_checks
+from sim.checkers.headline import describe_result
 from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.histories.records import Began, Outcome
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
-from sim.wording import join_with_and
 
 FOLLOWER: Final = "#dfe4ea"
 DOWN: Final = "#fbe4e2"
@@ -53,7 +52,7 @@ _DOTS: Final = {
 }
 """The colour, marker and size for each publish outcome. The most important outcomes are drawn last, on top."""
 _LANE: Final = 0.62
-_TITLE_LENGTH: Final = 100
+_TITLE_LENGTH: Final = 140
 
 
 def draw(history: History, judgement: CheckResult | None = None) -> Figure:
@@ -201,12 +200,6 @@ def _draw_title(figure: Figure, history: History, result: CheckResult | None) ->
     if result is None:
         figure.suptitle(name, fontsize=13, color=INK, x=0.01, ha="left")
         return
-    failed = [verdict for verdict in result.verdicts if not verdict.ok]
-    said = summarise_checks(result)
-    if failed:
-        broken = join_with_and(verdict.property_id for verdict in failed)
-        said = f"{broken} {'is' if len(failed) == 1 else 'are'} violated"
-        in_full = f"{said}: {failed[0].findings[0]}"
-        said = in_full if len(in_full) <= _TITLE_LENGTH else said  # Half a finding would only puzzle the reader.
-    shown = literal(said, _TITLE_LENGTH)
-    figure.suptitle(f"{name}: {shown}", fontsize=12, color=INK if not failed else BAD, x=0.01, ha="left")
+    failed = any(not verdict.ok for verdict in result.verdicts)
+    shown = literal(describe_result(result), _TITLE_LENGTH)
+    figure.suptitle(f"{shown} ({name})", fontsize=12, color=INK if not failed else BAD, x=0.01, ha="left")

@@ -117,6 +117,8 @@ class RecordedResult(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     history: str
     """The fingerprint of the run's history."""
     violated: tuple[str, ...] = ()
+    refjs: str = ""
+    """The version that made the run. Versions up to 0.4.0 did not record it."""
 
 
 @final

@@ -15,6 +15,7 @@ from refjs.control.hub import Hub
 from refjs.control.local import LocalHub
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
+from refjs.support.budget import Budget
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.programs.plan import ProgramPlan, generate_faults
@@ -49,13 +50,17 @@ class ProgramSearch:
     """The number of faults that the passing seeds survived."""
     _hub: Hub = field(init=False)
 
-    def find_failure(self, seeds: range, plan: ProgramPlan | None = None) -> Failure | None:
+    def find_failure(
+        self, seeds: range, plan: ProgramPlan | None = None, budget: Budget | None = None
+    ) -> Failure | None:
         """Try the seeds or, if ``plan`` is given, only that plan. Return None if every run passes."""
         local = LocalHub()
         with local:
             self._hub = local.hub
             work = local.submit(
-                self._find_failure_in_seeds(seeds) if plan is None else self._replay_plan_repeatedly(plan)
+                self._find_failure_in_seeds(seeds, budget or Budget())
+                if plan is None
+                else self._replay_plan_repeatedly(plan)
             )
             try:
                 return work.result()
@@ -106,7 +111,7 @@ class ProgramSearch:
         failed = [each for each in runs if each.kind is not Kind.OK]
         return Failure(failed[0], len(failed)) if failed else None
 
-    async def _find_failure_in_seeds(self, seeds: range) -> Failure | None:
+    async def _find_failure_in_seeds(self, seeds: range, budget: Budget) -> Failure | None:
         first = await self._play_plan(ProgramPlan(seeds[0], self.without))
         _require_traffic(first)
         self.seconds = self.seconds or _RECOVERY_SECONDS + 3 * first.ran.ended_at / SECOND
@@ -122,7 +127,9 @@ class ProgramSearch:
             return bool(failed)
 
         if not failed:
-            faults = ((seed, generate_faults(seed, first.moments, may_kill=self.may_kill)) for seed in seeds)
+            faults = (
+                (seed, generate_faults(seed, first.moments, may_kill=self.may_kill)) for seed in budget.limit(seeds)
+            )
             await self._play_plans((ProgramPlan(seed, self.without, each) for seed, each in faults), judge)
         return await self._find_minimal_fault_subset(failed[0]) if failed else None
 

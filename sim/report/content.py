@@ -16,6 +16,7 @@ from sim.analysis.kills import KillKind, kill_kind
 from sim.analysis.lanes import groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
+from sim.checkers.headline import describe_result
 from sim.checkers.scope import summarise_checks, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
@@ -103,6 +104,8 @@ class Content(msgspec.Struct, frozen=True):
     """A one-line count of the run's servers, clients, publishes and faults."""
     summary: str = ""
     """A summary of how many properties were checked and how many were not."""
+    headline: str = ""
+    """The verdict in plain words."""
 
 
 @final
@@ -166,6 +169,7 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
         ],
         facts=_summarize_run(evidence, began, capture),
         summary=summarise_checks(result),
+        headline=describe_result(result),
     )
 
 

@@ -12,7 +12,7 @@
  *   servers: string[], clients: string[], names: string[], kinds: string[], texts: string[], fates: string[],
  *   faults: Fault[], groups: Record<string, Record<string, ServerLane>>,
  *   publishes: number[][], messages: number[][], deliveries: number[][], verdict: string, properties: Property[],
- *   facts: string, summary: string,
+ *   facts: string, summary: string, headline: string,
  * }} Content
  */
 /** @typedef {{messages: Uint8Array, publishes: Uint8Array, deliveries: Uint8Array, found: number}} Found */

@@ -47,7 +47,7 @@ class Page {
 
   introduce() {
     const {run} = this;
-    byId("title").textContent = `${run.scenario}, seed ${run.seed}`;
+    byId("title").textContent = `${run.headline} (${run.scenario}, seed ${run.seed})`;
     byId("question").textContent = run.question;
     byId("facts").textContent = run.facts;
   }
@@ -57,7 +57,7 @@ class Page {
     const {run} = this, place = byId("verdicts");
     const broken = run.properties.filter((property) => property.kind !== "ok");
     const line = made("p", "");
-    line.append(made("span", run.verdict, {className: broken.length ? "badge bad" : "badge"}), " ",
+    line.append(made("span", run.headline.split(":")[0], {className: broken.length ? "badge bad" : "badge"}), " ",
       run.summary + (broken.length ? ":" : ""));
     place.append(line);
     const list = document.createElement("ul");

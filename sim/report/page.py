@@ -25,7 +25,7 @@ def render_html(shown: Content) -> str:
     """Return the report as a self-contained HTML page."""
     data = compress(msgspec.json.encode(shown), compresslevel=6, mtime=0)
     return Template((_HERE / "page.html").read_text("utf-8")).substitute(
-        title=escape(escape_control_chars(f"{shown.scenario}, seed {shown.seed}")),
+        title=escape(escape_control_chars(f"{shown.headline} ({shown.scenario}, seed {shown.seed})")),
         style=(_HERE / "page.css").read_text("utf-8"),
         script="\n".join((_HERE / name).read_text("utf-8") for name in SCRIPTS),
         data=b64encode(data).decode(),

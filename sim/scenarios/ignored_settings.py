@@ -76,8 +76,7 @@ def describe_ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
             names.append("`sync_interval_ms` of `reconfigure`")
         if names:
             notes.append(
-                f"{_join_with_has_or_have(names)} no effect on a refjs cluster, which always fsyncs; try "
-                "--profile nats-2.15"
+                f"{_join_with_has_or_have(names)} no effect on a refjs cluster, which always fsyncs; try --release 2.15"
             )
     if unknown := sorted(setup.tags.keys() - set(plan.server_names)):
         notes.append(f"`setup.tags` names servers that do not exist: {join_with_and(unknown)}")

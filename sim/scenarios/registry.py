@@ -121,6 +121,11 @@ class _Scenarios(Mapping[str, Scenario]):
 SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
 """The scenarios that ``refjs sim`` can run, in the order in which they are listed."""
 
+INTERNAL_SCENARIOS: Final = frozenset({
+    "fuzz", "configurations", "vectors", "traces", "surveys", "workloads", "raft_group", "raft_fuzz",
+    "silent_corruption", "fuzz_small", "configurations_small", "traces_small", "corruption_small",
+})  # fmt: skip
+"""The scenarios that serve only refjs's own tests. ``refjs sim list`` shows them with ``--all``."""
 
 _FOR_PLANS: Final = {
     scenario.name: scenario

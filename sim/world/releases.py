@@ -15,3 +15,8 @@ class Release(StrEnum):
     NATS_2_12_1 = "nats-2.12.1"
     NATS_2_10_22 = "nats-2.10.22"
     NATS_2_10_21 = "nats-2.10.21"
+
+    @property
+    def number(self) -> str:
+        """The name as ``--release`` takes it, such as ``2.12.1``."""
+        return self.value.removeprefix("nats-")

@@ -1,23 +1,22 @@
-"""The server of one scenario, which is a test server or nats-server, and the suite's own requests to it."""
+"""The server of one scenario, which is a test server or the user's server, and the suite's own requests to it."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, closing, suppress
-from functools import partial
-from pathlib import Path
+from contextlib import asynccontextmanager, closing, suppress
 from typing import Final, final
 from urllib.parse import urlsplit
 
 from refjs.conform.clients.scenarios import Asset, SuiteError
+from refjs.conform.link import TargetError
+from refjs.conform.owned.server import OwnedServer
+from refjs.conform.owned.server_group import ServerGroup
 from refjs.control.client import AsyncControl
 from refjs.control.fields import Json
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client
-from refjs.testing.cluster import ClusterProcesses
-from refjs.testing.peer import RealServer, ServerNotReadyError, ServerProcess
 
 HOST: Final = "127.0.0.1"
 SUBJECT: Final = "orders"
@@ -124,24 +123,22 @@ async def start_test_server(hub: AsyncControl, size: int, asset: Asset) -> Async
 
 
 @asynccontextmanager
-async def start_nats_server(binary: Path, size: int, asset: Asset) -> AsyncIterator[Server]:
-    """Start processes of nats-server."""
-
-    def start() -> ServerProcess:
-        if size == 1:
-            return stack.enter_context(RealServer(binary=binary))
-        return stack.enter_context(ClusterProcesses(partial(RealServer, binary=binary), size)).servers["n1"]
+async def start_server_processes(command: str, size: int, asset: Asset) -> AsyncIterator[Server]:
+    """Start servers with the command of ``--start``."""
 
     async def restart() -> None:
-        await asyncio.to_thread(first.kill)
+        await asyncio.to_thread(first.stop, kill=True)
         await asyncio.sleep(2)
         await asyncio.to_thread(first.start)
 
-    stack = ExitStack()
+    names = [f"n{number}" for number in range(1, size + 1)]
     try:
-        first = await asyncio.to_thread(start)
-        yield Server(first.url, size, asset, restart)
-    except ServerNotReadyError as error:
-        raise SuiteError(f"{binary} did not start; check that it is nats-server.") from error
-    finally:
-        await asyncio.to_thread(stack.close)
+        group = ServerGroup.for_cluster(command, names) if size > 1 else ServerGroup({"n1": OwnedServer(command)})
+        first = group.server("n1")
+        try:
+            await asyncio.to_thread(group.start_stopped_servers)
+            yield Server(first.url, size, asset, restart)
+        finally:
+            await asyncio.to_thread(group.close)
+    except TargetError as error:
+        raise SuiteError(str(error)) from error

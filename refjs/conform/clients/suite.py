@@ -10,21 +10,23 @@ from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import combinations
-from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from refjs.conform.clients.driver import Driver, start_driver
 from refjs.conform.clients.record import FailedError, Harm, ReportedError, SkippedError, Transcript
 from refjs.conform.clients.scenarios import Scenario, SuiteError
-from refjs.conform.clients.servers import start_nats_server, start_test_server
+from refjs.conform.clients.servers import start_server_processes, start_test_server
 from refjs.conform.clients.session import Limits, Session
 from refjs.conform.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
 from refjs.explain.rules.phrases import printable
+from refjs.support.budget import Budget
 
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""
+_ADMISSION_SECONDS: Final = 0.05
+"""The pause in which a new scenario takes its place, before the next one asks for room."""
 
 
 class Outcome(NamedTuple):
@@ -45,17 +47,22 @@ class Suite:
 
     command: Sequence[str]
     jobs: int
-    nats_server: Path | None = None
+    start: str | None = None
+    """The command that starts a server, or None for test servers."""
     limits: Limits = field(default_factory=Limits)
     on_outcome: Callable[[], None] = lambda: None
     client: str = ""
     """The name and version that the driver has announced."""
 
-    def run_scenarios(self, scenarios: Sequence[Scenario], *, shrinks: bool = False) -> list[Outcome]:
+    def run_scenarios(
+        self, scenarios: Sequence[Scenario], *, shrinks: bool = False, budget: Budget | None = None
+    ) -> list[Outcome]:
         """Return the outcomes in order. Raise ``SuiteError`` if the driver or the servers do not start."""
         local = LocalHub()
         with local as hub:
-            work = local.submit(self._run_scenarios_concurrently(hub.aio, scenarios, shrinks=shrinks))
+            work = local.submit(
+                self._run_scenarios_concurrently(hub.aio, scenarios, budget or Budget(), shrinks=shrinks)
+            )
             try:
                 return work.result()
             except ExceptionGroup as errors:
@@ -64,10 +71,12 @@ class Suite:
                 work.cancel()
 
     async def _run_scenarios_concurrently(
-        self, hub: AsyncControl, scenarios: Sequence[Scenario], *, shrinks: bool
+        self, hub: AsyncControl, scenarios: Sequence[Scenario], budget: Budget, *, shrinks: bool
     ) -> list[Outcome]:
-        binary, plays = self.nats_server, dict[Scenario, asyncio.Task[Outcome]]()
-        self._start_server = partial(start_test_server, hub) if binary is None else partial(start_nats_server, binary)
+        start, plays = self.start, dict[Scenario, asyncio.Task[Outcome]]()
+        self._start_server = (
+            partial(start_test_server, hub) if start is None else partial(start_server_processes, start)
+        )
         self._running = asyncio.Semaphore(self.jobs)
         # Starting a driver takes most of the CPU time. Too many starts at once would delay the running scenarios.
         self._starting = asyncio.Semaphore((os.cpu_count() or 1) + 1)
@@ -92,9 +101,17 @@ class Suite:
             return outcome
 
         async with asyncio.TaskGroup() as group:
-            # The last workloads wait longest for heartbeats, so they start first.
-            tasks = [group.create_task(play_and_shrink(each)) for each in reversed(scenarios)]
-        return list({each.result().scenario: each.result() for each in reversed(tasks)}.values())
+            tasks: list[asyncio.Task[Outcome]] = []
+            if budget.is_limited:
+                for scenario in budget.limit(dict.fromkeys(scenarios)):
+                    tasks.append(group.create_task(play_and_shrink(scenario)))
+                    await asyncio.sleep(_ADMISSION_SECONDS)
+                    async with self._running, self._starting:
+                        pass  # The budget is checked when there is room for the next scenario.
+            else:
+                # The last workloads wait longest for heartbeats, so they start first.
+                tasks = [group.create_task(play_and_shrink(each)) for each in reversed(scenarios)][::-1]
+        return list({each.result().scenario: each.result() for each in tasks}.values())
 
     async def _read_driver_hello(self, driver: Driver) -> str:
         try:
@@ -109,11 +126,13 @@ class Suite:
         return printable(event.data) or "the client"
 
     async def _run_one_scenario(self, scenario: Scenario) -> Outcome:
+        size = max(each.servers for each in scenario.faults)
+        if size > 1 and self.start is not None and "{config" not in self.start:
+            return Outcome(scenario, Verdict.SKIPPED, None, "a cluster needs {config} in the start command", 0, [])
         async with self._running, AsyncExitStack() as stack:
             await self._starting.acquire()
             starting = stack.enter_context(ExitStack())
             starting.callback(self._starting.release)
-            size = max(each.servers for each in scenario.faults)
             server = await stack.enter_async_context(self._start_server(size, scenario.workload.asset))
             await server.create_stream_and_consumer()
             began, transcript = time.monotonic(), Transcript()

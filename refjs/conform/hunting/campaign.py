@@ -13,12 +13,15 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace, TraceError
+from refjs.support.budget import Budget
 from refjs.support.terminal import Progress
 
 Source: TypeAlias = Callable[[int], Trace]
 """A function that returns the trace with a given number."""
 
 _BATCH: Final = 2000
+_BUDGETED_BATCH: Final = 200
+"""A batch plays one kind of trace after another, so a large batch could spend the whole budget on its first kind."""
 _SAVE_SECONDS: Final = 2.0
 
 
@@ -99,8 +102,8 @@ class Campaign:
         self._path = path
         self._save_progress()
 
-    def run(self, target: Target, count: int, progress: Progress) -> None:
-        """Check the first ``count`` traces, and skip traces that already have a verdict."""
+    def run(self, target: Target, count: int, progress: Progress, budget: Budget | None = None) -> None:
+        """Check the first ``count`` traces until ``budget`` is spent, and skip traces that already have a verdict."""
         state = self.state
 
         def report(number: int, finding: Finding | None) -> None:
@@ -112,9 +115,14 @@ class Campaign:
                 self._save_progress()
 
         numbers = [*state.doubtful, *range(state.played, count)]
+        budget = budget or Budget()
+        size = _BUDGETED_BATCH if budget.is_limited else _BATCH
         try:
-            for start in range(0, len(numbers), _BATCH):
-                check(target, {number: self._source(number) for number in numbers[start : start + _BATCH]}, report)
+            for start in range(0, len(numbers), size):
+                traces = {number: self._source(number) for number in numbers[start : start + size]}
+                check(target, traces, report, budget)
+                if budget.is_spent():
+                    break
         finally:
             self._save_progress()
 

@@ -12,6 +12,7 @@ from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.shrink import shrink_finding_trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
+from refjs.support.budget import Budget
 
 _Key = TypeVar("_Key")
 
@@ -26,11 +27,13 @@ def check(
     target: Target,
     traces: Mapping[_Key, Trace],
     report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
+    budget: Budget | None = None,
 ) -> dict[_Key, Finding]:
     """Play each trace up to four times, and return a finding for each trace that differs from refjs every time.
 
     A returned finding is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
-    trace's result as soon as the result is known. Raises ``TargetError`` if the server is unreachable.
+    trace's result as soon as the result is known. No trace starts after ``budget`` is spent. Raises ``TargetError`` if
+    the server is unreachable.
     """
     findings: dict[_Key, Finding] = {}
 
@@ -40,7 +43,7 @@ def check(
             findings[key] = finding
         report(key, finding)
 
-    _run_tasks_by_restart_or_timing_need(target, ((trace, task(key)) for key, trace in traces.items()))
+    _run_tasks_by_restart_or_timing_need(target, ((trace, task(key)) for key, trace in traces.items()), budget)
     return findings
 
 
@@ -57,10 +60,12 @@ def shrink_findings(target: Target, findings: Sequence[Finding]) -> list[Finding
     return results
 
 
-def _run_tasks_by_restart_or_timing_need(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
+def _run_tasks_by_restart_or_timing_need(
+    target: Target, tasks: Iterable[tuple[Trace, Task[None]]], budget: Budget | None = None
+) -> None:
     groups: dict[Need, list[Task[None]]] = {}
     for trace, task in tasks:
         groups.setdefault(restart_or_timing_requirement(trace), []).append(task)
     for need, group in groups.items():
         with closing(target.make_scheduler(need)) as scheduler:
-            scheduler.run(iter(group))
+            scheduler.run((budget or Budget()).limit(group))

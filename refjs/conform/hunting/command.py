@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final
 
 from rich.console import Console
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.flags import URL_HELP, add_target_and_scorecard_flags, target_url_from_args
+from refjs.conform.flags import (
+    RELEASE_HELP,
+    SERVER_EXIT_CODES,
+    URL_HELP,
+    add_target_and_scorecard_flags,
+    target_url_from_args,
+)
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.internal_error import InternalError
@@ -20,83 +25,54 @@ from refjs.conform.reports import baseline
 from refjs.conform.reports.judgement import redact_failure
 from refjs.conform.reports.output import (
     add_report_flags,
+    add_start_and_control_flags,
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
-from refjs.core.types.units import HOUR, SECOND
-from refjs.support.durations import parse_duration_with_days
+from refjs.support import vocabulary
+from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import Progress
 
-if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
-
-_EXAMPLES: Final = """
-examples:
-  refjs conform hunt --start './new-server -c {config}' --control './old-server -c {config}'
-  refjs conform hunt nats://127.0.0.1:4222 --budget 10m
-  refjs conform hunt --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}' --budget 10m --html found.html
-  refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
-  refjs conform hunt --start 'nats-server -c {config}' --level clustering
-
-A hunt detects the server's levels, and then plays random traces, generated
-cases and vectors. It uses only uniquely named streams, and deletes them
-afterwards. With {config} in the start command, it also operates clusters.
-
-With --control, a finding is a difference from the control. Without it, a
-finding is a difference from refjs, and most servers have some.
-
-exit codes:
-  0  passed: there is no finding, apart from those that the baseline excuses
-  1  failed: the server deviates
-  2  usage error
-  3  the server is unreachable or is not a NATS server
-  5  refjs had an internal error; the reports hold the results so far
-  6  inconclusive: there is no finding, but too little was examined
-"""
+_ABOUT: Final = (
+    "A hunt detects the server's levels, and then plays random traces, generated cases and vectors. It reports each"
+    " distinct bug once, with a minimal reproduction. It uses only uniquely named streams, and deletes them afterwards."
+    " With {config} in the start command, it also operates clusters.\n"
+    "With --control, a finding is a difference from the control. Without it, a finding is a difference from refjs, and"
+    " most servers have some. After Ctrl-C, the hunt reports the results so far."
+)
+_EXAMPLES: Final = (
+    "conform hunt --start './new-server -c {config}' --control './old-server -c {config}'",
+    "conform hunt -s nats://127.0.0.1:4222 --budget 10m",
+    "conform hunt --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}' --html found.html",
+    "conform hunt -s nats://127.0.0.1:4222 --release 2.12 --baseline excused.json",
+    "conform hunt --start 'nats-server -c {config}' --level clustering",
+)
+_EXIT_CODES: Final = SERVER_EXIT_CODES | {
+    0: "passed: there is no finding, apart from those that the baseline excuses",
+    1: "failed: the server deviates, or lacks a level that --level names",
+    5: "refjs had an internal error; the reports hold the results so far",
+    6: "inconclusive: there is no finding, but too little was examined; raise --budget, or use a less busy machine",
+}
 
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``hunt`` subcommand to the argument parser."""
-    parser = subparsers.add_parser(
-        "hunt",
-        help="search for bugs in a server for a given time",
-        description="Compare a server with refjs and report each distinct bug once, with a minimal reproduction.",
-        epilog=_EXAMPLES,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    parser.add_argument("url", nargs="?", metavar="URL", help=URL_HELP)
-    parser.add_argument(
-        "--start",
-        metavar="COMMAND",
-        help="start the server with COMMAND, so that restarts are tested too (see refjs conform run --help)",
-    )
-    budget = f"how long to search, such as 90s, 1h30m or 7d (default: 10m, at most {MAX_HOURS}h)"
-    parser.add_argument("--budget", type=_parse_time_budget, default=600.0, metavar="TIME", help=budget)
-    parser.add_argument(
-        "--as", dest="release", metavar="RELEASE", help="check against this release's intended behaviour"
-    )
-    seed = "the seed for random traces (default: %(default)s)"
-    parser.add_argument("--seed", type=bounded_int_parser(-MAX_SEED, MAX_SEED), default=1, metavar="S", help=seed)
-    parser.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
+    does = "search for bugs in a server for a given time"
+    parser = add_command(subparsers, "hunt", does, about=_ABOUT, examples=_EXAMPLES, exit_codes=_EXIT_CODES)
+    server = parser.add_argument_group("the server")
+    vocabulary.add_server_option_and_argument(server, URL_HELP)
+    add_start_and_control_flags(server)
+    vocabulary.add_release_option(server, RELEASE_HELP, former="--as")
+    search = parser.add_argument_group("the search")
+    vocabulary.add_budget_option(search, f"at most {MAX_HOURS}h (default: 10m)", default=600.0, most_hours=MAX_HOURS)
+    seed = bounded_int_parser(-MAX_SEED, MAX_SEED)
+    vocabulary.add_seed_option(search, "the seed for random traces", default=1, parse=seed)
+    search.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
     add_report_flags(parser)
     add_target_and_scorecard_flags(parser)
-
-
-def parse_duration_seconds(text: str) -> float:
-    """Convert a duration such as ``90s``, ``1h30m`` or ``7d`` to seconds. Raise ``ValueError`` if it is invalid."""
-    duration = parse_duration_with_days(text)
-    if duration is None or duration < 0:
-        raise ValueError(text)
-    return duration / SECOND
-
-
-def _parse_time_budget(text: str) -> float:
-    with suppress(ValueError):
-        if (seconds := parse_duration_seconds(text)) <= MAX_HOURS * HOUR / SECOND:
-            return seconds
-    raise argparse.ArgumentTypeError(f"must be a duration such as 90s, 1h30m or 7d, and at most {MAX_HOURS}h")
+    vocabulary.keep_abbreviations(parser, "--server", "--strict", "--control")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:

@@ -42,9 +42,17 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import Finding
 from refjs.core.types.profile import profile
+from refjs.support import vocabulary
+from refjs.support.help_text import format_exit_codes
 from refjs.support.terminal import escape_control_chars
 
 UNREACHABLE: Final = 3
+_EXIT_CODES: Final = {
+    0: "the server behaves correctly",
+    1: "the server shows the difference, or it crashed",
+    2: "the server differs in another way first, or the test needs --start",
+    3: "the server is unreachable",
+}
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"
 _COPIES: Final = 5
 _NEEDS_START: Final = (
@@ -78,10 +86,15 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
     ``test`` is the value that a report's program embeds. The exit code is 1 if the server shows the difference, 0 if it
     behaves correctly, 2 if another problem kept the test from deciding, and 3 if the server is unreachable.
     """
-    parser = argparse.ArgumentParser(description="Check a NATS server for one bug.")
-    parser.add_argument("url", nargs="?", metavar="URL", help=f"the server's address (default: {_DEFAULT_URL})")
-    parser.add_argument("--start", metavar="COMMAND", help="start the server with COMMAND, as in refjs conform run")
+    parser = argparse.ArgumentParser(
+        description="Check a NATS server for one bug.",
+        epilog=format_exit_codes(_EXIT_CODES),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    vocabulary.add_server_option_and_argument(parser, f"the server's address (default: {_DEFAULT_URL})")
+    vocabulary.add_start_option(parser, "start the server with COMMAND, as in refjs conform run")
     parser.add_argument("--control", metavar="COMMAND", help="also start a good server, and compare repeated plays")
+    vocabulary.keep_abbreviations(parser, "--server")
     args = parser.parse_args(arguments)
     url = args.url or (None if args.start else _DEFAULT_URL)
     try:

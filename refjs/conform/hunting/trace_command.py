@@ -10,11 +10,12 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final
 
 import msgspec
 from rich.console import Console
 
+from refjs.conform.flags import SERVER_EXIT_CODES, START_HELP
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
 from refjs.conform.hunting.campaign import Campaign, Source
@@ -27,10 +28,10 @@ from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts
+from refjs.support import vocabulary
+from refjs.support.budget import Budget
+from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import Progress, escape_control_chars
-
-if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
 
 SAME: Final = 0
 DIFFERENT: Final = 1
@@ -43,57 +44,58 @@ _SHRUNK: Final = 5
 
 Any further differences are printed with their full traces.
 """
-_EXAMPLES: Final = f"""
-examples:
-  refjs conform trace found.json --against nats://127.0.0.1:4222
-  refjs conform trace --random 1000 --seed 7 --against nats://127.0.0.1:4222 --json summary.json
-  refjs conform trace --streams 20000 --state run.json --against nats://127.0.0.1:4222
-  refjs conform trace --consumers 20000 --state run.json --against nats://127.0.0.1:4222
-  refjs conform trace --consumers 500 --restarts 'nats-server -js -sd store -p 4333' --against nats://127.0.0.1:4333
-
-limits:
-  at most {_MAX_TRACES:,} traces and {_MAX_JOBS} jobs; a seed has at most 64 bits
-
-exit codes:
-  0  no difference was confirmed
-  1  the server differs from refjs; each difference is printed as a trace that you can save and replay
-  2  usage error, or an invalid trace or state file
-  3  the server is unreachable or is not a NATS server
-  4  interrupted; with --state, the same command resumes the run
-"""
-_RESTARTS_HELP: Final = (
-    "start the server with COMMAND, which must use an empty store. With --consumers, each trace restarts the server"
-    " once or twice: bit 0 of the seed makes the first restart a kill, and bit 1 the second. With FILE, the trace's own"
-    " restart steps are carried out"
+_ABOUT: Final = (
+    "refjs plays each trace in virtual time, and the server plays it in real time. Pass a FILE, a number of random"
+    " traces, or --budget."
+)
+_EXAMPLES: Final = (
+    "conform trace found.json -s nats://127.0.0.1:4222",
+    "conform trace --budget 10m --seed 7 -s nats://127.0.0.1:4222 --json summary.json",
+    "conform trace --streams 20000 --state run.json -s nats://127.0.0.1:4222",
+    "conform trace --consumers 500 --start 'nats-server -c {config}'",
+)
+_EXIT_CODES: Final = SERVER_EXIT_CODES | {
+    SAME: "no difference was confirmed",
+    DIFFERENT: "the server differs from refjs; each difference is printed as a trace that you can save and replay",
+    INTERRUPTED: "interrupted; with --state, the same command resumes the run",
+}
+_START_HELP: Final = (
+    f"start the server with COMMAND, which must use an empty store. {START_HELP}. With --consumers, each trace restarts"
+    " the server once or twice: bit 0 of the seed makes the first restart a kill, and bit 1 the second. A FILE with"
+    " restarts needs this option"
+)
+_SUMMARY: Final = (
+    "a summary (seed, played, same, different, untold for inconclusive, doubtful for unfinished, seconds, kinds and"
+    " differences; with --streams or --consumers, different lists trace numbers instead of counting them)"
 )
 
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``trace`` subcommand to the argument parser."""
-    parser = subparsers.add_parser(
-        "trace",
-        help="play the same traces on refjs and on a server, and compare the replies",
-        description="Play traces on refjs in virtual time and on a server in real time, and compare the replies.",
-        epilog=_EXAMPLES,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    count, jobs, seed = (
-        bounded_int_parser(0, _MAX_TRACES),
-        bounded_int_parser(1, _MAX_JOBS),
-        bounded_int_parser(-MAX_SEED, MAX_SEED),
-    )
-    what = parser.add_mutually_exclusive_group(required=True)
-    what.add_argument("file", nargs="?", type=Path, metavar="FILE", help="replay a trace that an earlier run printed")
-    what.add_argument("--random", type=count, metavar="N", help="play N random traces that mix streams and consumers")
-    what.add_argument("--streams", type=count, metavar="N", help="play N random traces of the stream API")
-    what.add_argument("--consumers", type=count, metavar="N", help="play N random traces of consumers")
-    parser.add_argument("--against", required=True, metavar="URL", help="the server: nats://[user:password@]host:port")
-    parser.add_argument("--state", type=Path, metavar="FILE", help="save progress in FILE, and resume from it")
-    parser.add_argument("--jobs", type=jobs, default=1, metavar="N", help="has no effect: the traces run concurrently")
-    parser.add_argument("--restarts", metavar="COMMAND", help=_RESTARTS_HELP)
-    parser.add_argument("--seed", type=seed, default=1, metavar="S", help="the random seed (default: %(default)s)")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write a summary as JSON")
-    parser.add_argument("--no-shrink", action="store_true", help="print differences without shrinking their traces")
+    does = "play the same traces on refjs and on a server, and compare the replies"
+    parser = add_command(subparsers, "trace", does, about=_ABOUT, examples=_EXAMPLES, exit_codes=_EXIT_CODES)
+    server = parser.add_argument_group("the server")
+    vocabulary.add_server_option(server, "the server: nats://[user:password@]host:port", former="--against")
+    vocabulary.add_start_option(server, _START_HELP, former="--restarts")
+    traces = parser.add_argument_group("the traces", f"A run has at most {_MAX_TRACES:,} traces.")
+    add, count = traces.add_mutually_exclusive_group().add_argument, bounded_int_parser(0, _MAX_TRACES)
+    add("file", nargs="?", type=Path, metavar="FILE", help="replay a trace that an earlier run printed")
+    add("--random", type=count, metavar="N", help="play N random traces, with or without consumers")
+    what = "play N random traces of streams: configurations, publish headers, batches, schedules, mirrors and sources"
+    add("--streams", type=count, metavar="N", help=what)
+    what = "play N random traces of consumers: deliveries, acks, priority groups, pauses and resets"
+    add("--consumers", type=count, metavar="N", help=what)
+    vocabulary.add_budget_option(traces, "without N, play traces as --random does; those that have begun finish")
+    what = "the seed, of at most 64 bits; in one version of refjs, a seed always gives the same traces"
+    vocabulary.add_seed_option(traces, what, default=1, parse=bounded_int_parser(-MAX_SEED, MAX_SEED))
+    what = "save progress in FILE; the same command then resumes the run, and retries the traces that differed"
+    traces.add_argument("--state", type=Path, metavar="FILE", help=what)
+    vocabulary.add_former_option(traces, "--jobs", type=bounded_int_parser(1, _MAX_JOBS))  # It has no effect.
+    output = parser.add_argument_group("output")
+    vocabulary.add_json_or_file_option(output, _SUMMARY)
+    what = f"print differences without shrinking them (default: shrink the {_SHRUNK} most frequent kinds)"
+    output.add_argument("--no-shrink", action="store_true", help=what)
+    vocabulary.keep_abbreviations(parser, "--server", "--start", "--budget")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:
@@ -101,18 +103,20 @@ def run(args: argparse.Namespace, console: Console) -> int:
 
     Raises ``TraceError`` for invalid input, and ``TargetError`` if the server is unreachable.
     """
+    if args.url is None and args.start is None:
+        raise TraceError("Pass the server's URL with --server, or a command with --start.")
     source, count = _build_trace_source_from_args(args)
-    began, target = time.monotonic(), Target(args.against, at_first=100)
+    began, target = time.monotonic(), Target(args.url, at_first=100)
     campaign = Campaign(source, args.seed, None if args.file else args.state)
     if args.file is not None:
         target = target._replace(factors=UNSTRETCHED)
     found, interrupted = None, False
     try:
-        with ExitStack() as stack, Progress("Playing traces", count) as progress:
-            if args.restarts is not None:
-                server = stack.enter_context(OwnedServer(args.restarts, args.against))
-                target = target.with_owned_server(server)
-            campaign.run(target, count, progress)
+        with ExitStack() as stack, Progress("Playing traces", count if args.budget is None else None) as progress:
+            if args.start is not None:
+                server = stack.enter_context(OwnedServer(args.start, args.url))
+                target = target._replace(url=server.target).with_owned_server(server)
+            campaign.run(target, count, progress, Budget(args.budget))
             found = _shortest_finding_per_symptom(campaign.findings)
             if found and not args.no_shrink and args.file is None:
                 progress.update(description="Shrinking the differences")
@@ -134,17 +138,17 @@ def _build_trace_source_from_args(args: argparse.Namespace) -> tuple[Source, int
         saved = trace.read(args.file)
         if trace.needs_cluster(saved):
             raise TraceError(f"{args.file} operates a cluster: run the reproduction of its finding with --start.")
-        if has_restarts(saved) and args.restarts is None:
-            raise TraceError(f"{args.file} restarts the server: pass the command that starts it with --restarts.")
+        if has_restarts(saved) and args.start is None:
+            raise TraceError(f"{args.file} restarts the server: pass the command that starts it with --start.")
         return lambda _: saved, 1
-    if args.restarts is not None and args.consumers is None:
-        raise TraceError("--restarts works only with --consumers or a trace file.")
-    fixed, count = {**ANY_SERVER, Option.JETSTREAM: True}, args.random
+    if all(each is None for each in (args.random, args.streams, args.consumers, args.budget)):
+        raise TraceError("Pass a trace file, --budget, or a number of traces with --random, --streams or --consumers.")
+    fixed, count = {**ANY_SERVER, Option.JETSTREAM: True}, _MAX_TRACES if args.random is None else args.random
     if args.streams is not None:
         fixed, count = {**STREAMS}, args.streams
     elif args.consumers is not None:
         fixed, count = {**CONSUMERS}, args.consumers
-    if args.restarts is not None:
+    if args.start is not None and args.consumers is not None:
         fixed |= {**WITH_RESTARTS, Option.KILL: bool(args.seed & 1), Option.SECOND_KILL: bool(args.seed & 2)}
     return partial(random_trace, args.seed, fixed=fixed), count
 
@@ -161,7 +165,7 @@ def _shortest_finding_per_symptom(findings: Sequence[Finding]) -> list[Finding]:
 def _report_findings(
     args: argparse.Namespace, console: Console, campaign: Campaign, found: Sequence[Finding], seconds: float
 ) -> None:
-    state, secrets = campaign.state, Secrets.from_target(args.against, args.restarts)
+    state, secrets = campaign.state, Secrets.from_target(args.url, args.start)
     for finding in found:
         lines = secrets.redact(describe_finding(finding)).split("\n")
         console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
@@ -176,7 +180,7 @@ def _report_findings(
         summary["differences"] = [
             {"trace": msgspec.to_builtins(each.trace), **each.mismatch._asdict()} for each in found
         ]
-        args.json.write_text(json.dumps(secrets.redact_json(summary), indent=2) + "\n", encoding="utf-8")
+        vocabulary.write_json(args.json, json.dumps(secrets.redact_json(summary), indent=2) + "\n")
 
 
 def describe_finding(finding: Finding) -> str:
@@ -185,7 +189,7 @@ def describe_finding(finding: Finding) -> str:
     known = find_known_difference(finding)
     return "\n".join(
         [
-            "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --against URL):",
+            "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --server URL):",
             trace.encode(finding.trace).rstrip(),
             f"First difference, on lane {lane}{location and f' at {location}'}:",
             f"  refjs:  {json.dumps(ours)}",

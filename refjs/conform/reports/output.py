@@ -12,7 +12,7 @@ from rich.console import Console
 
 from refjs.conform import report
 from refjs.conform.deviation import Deviation
-from refjs.conform.flags import write_markdown_and_badge
+from refjs.conform.flags import START_HELP, write_markdown_and_badge
 from refjs.conform.internal_error import catch_and_record_errors
 from refjs.conform.matching import Json
 from refjs.conform.redaction import Secrets, redacted_target_name
@@ -30,6 +30,7 @@ from refjs.conform.run import Outcome, Verdict
 from refjs.core.types.profile import DEFAULT, profile
 from refjs.core.types.units import SECOND
 from refjs.support.terminal import Progress, escape_control_chars
+from refjs.support.vocabulary import Options, add_json_or_file_option, add_start_option, write_json
 
 _CONTROL_HELP: Final = (
     "start a server that is known to be good with COMMAND, in the form of --start, and report only the differences from"
@@ -38,17 +39,33 @@ _CONTROL_HELP: Final = (
 _STRICT_HELP: Final = "also fail for differences that no official client acts on, such as the wording of an error"
 
 
+def add_start_and_control_flags(options: Options) -> None:
+    """Add the commands that start the server and its control."""
+    text = (
+        f"start the server with COMMAND, so that tests can restart, kill and reconfigure it. {START_HELP}. No URL is"
+        " needed if COMMAND has {port} or {config}"
+    )
+    add_start_option(options, text)
+    options.add_argument("--control", metavar="COMMAND", help=_CONTROL_HELP)
+
+
 def add_report_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that ``print_summary_and_write_files`` reads."""
-    parser.add_argument("--control", metavar="COMMAND", help=_CONTROL_HELP)
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the full results as JSON")
-    parser.add_argument("--junit", type=Path, metavar="FILE", help="write the verdicts as JUnit XML")
-    parser.add_argument("--html", type=Path, metavar="FILE", help="write a self-contained HTML report")
-    parser.add_argument("--baseline", type=Path, metavar="FILE", help=baseline.HELP)
-    parser.add_argument("--write-baseline", type=Path, metavar="FILE", help="write the deviations found as a baseline")
-    parser.add_argument("--strict", action="store_true", help=_STRICT_HELP)
+    add = parser.add_argument_group("what counts as a failure").add_argument
+    add("--baseline", type=Path, metavar="FILE", help=baseline.HELP)
+    add("--write-baseline", type=Path, metavar="FILE", help="write the deviations found as a baseline")
+    add("--strict", action="store_true", help=_STRICT_HELP)
+    reports = parser.add_argument_group("reports")
     verbose = "print every deviation in full, and list each skipped or excused vector with the reason"
-    parser.add_argument("--verbose", action="store_true", help=verbose)
+    reports.add_argument("--verbose", action="store_true", help=verbose)
+    add_json_or_file_option(reports, "the full results")
+    junit = (
+        "write JUnit XML, with a test case for each vector, missing level and deviation that only traces show; an"
+        " excused failure is a skipped test, and an inconclusive run or an unreachable server is an error"
+    )
+    reports.add_argument("--junit", type=Path, metavar="FILE", help=junit)
+    html = "write a self-contained HTML report, with a reproduction of each deviation and a list of what was not tried"
+    reports.add_argument("--html", type=Path, metavar="FILE", help=html)
 
 
 def print_summary_and_write_files(
@@ -106,7 +123,9 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
         text = None
         with catch_and_record_errors(results.errors, f"writing the {name} report"):
             text = _FORMATS[name](judged.with_errors(unique_internal_errors_json(results)), scripts)
-        if text is not None:
+        if text is not None and name == "JSON":
+            write_json(path, text)
+        elif text is not None:
             path.write_text(text, encoding="utf-8")
 
     if (card := judged.with_errors(unique_internal_errors_json(results)).card) is not None:

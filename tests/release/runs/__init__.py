@@ -1,0 +1,1 @@
+"""Plans that released versions saved, and the tests that replay them."""
