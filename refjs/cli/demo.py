@@ -45,7 +45,7 @@ An old nats-server release has more bugs than fit on one screen.
 def add_parser(subparsers: SubParsers) -> None:
     """Add ``demo`` to the command line."""
     about = "Show the server, the simulator and the conformance suite."
-    epilog = "Exit codes: 0 refjs behaved correctly, 1 it did not, 2 invalid input. Example: refjs demo --out demo"
+    epilog = "Exit codes: 0 passed, 1 failed or could not run, 2 invalid input. Example: refjs demo --out demo"
     parser = subparsers.add_parser("demo", help=about, description=about, epilog=epilog)
     parser.add_argument("--out", type=Path, default=Path("demo"), help="the folder for the picture (default: demo/)")
 

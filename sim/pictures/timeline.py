@@ -52,7 +52,7 @@ _DOTS: Final = {
 }
 """The colour, marker and size for each publish outcome. The most important outcomes are drawn last, on top."""
 _LANE: Final = 0.62
-_TITLE_LENGTH: Final = 140
+_TITLE_LENGTH: Final = 115
 
 
 def draw(history: History, judgement: CheckResult | None = None) -> Figure:

@@ -10,20 +10,22 @@ from pathlib import Path
 
 import pytest
 
-from refjs.cli.main import COMMANDS, EXTRA_MODULES, main
+from refjs.cli.main import COMMANDS, EXTRA_MODULES, TASKS, main
 
 ROOT = Path(__file__).parents[2]
 
 
 def listed(text: str) -> list[str]:
-    return re.findall(r"^  (\S+)", text, re.MULTILINE)
+    """Return the commands that have a row of their own."""
+    return re.findall(r"^  (\S+)  ", text, re.MULTILINE)
 
 
 def test_help_lists_every_command_if_all_extras_are_installed(capsys: pytest.CaptureFixture[str]) -> None:
     """With all extras, every command is listed and there is no hint."""
     assert main(["--help"]) == 0
     text = capsys.readouterr().out
-    assert listed(text) == list(COMMANDS)
+    assert sorted(listed(text)) == sorted(COMMANDS)
+    assert re.findall(r"^(.+):$", text, re.MULTILINE) == list(TASKS)
     assert "pip install" not in text
 
 
@@ -35,7 +37,8 @@ def test_help_names_the_extras_needed_for_missing_commands(
     monkeypatch.setitem(sys.modules, "simpy", None)
     main(["--help"])
     text = capsys.readouterr().out
-    assert listed(text) == ["serve", "ctl", "explain", "install-nats-server", "conform", "oracle", "models"]
+    assert listed(text) == ["ctl", "serve", "install-nats-server", "explain", "conform", "oracle", "models"]
+    assert "study failures" not in text
     assert 'To get sim, demo: run pip install ".[sim,demo]" in a clone of the repository.\n' in text
     assert "bench" not in text
 

@@ -153,9 +153,9 @@ def test_release_that_the_simulator_lacks_gets_the_list_of_its_releases(capsys: 
 @pytest.mark.parametrize(
     "line",
     [
-        "conform run in-process --vector STR-DUP-001 --json",
-        "conform run --list --vector STR-DUP-001 --json",
-        "conform compare -s a=in-process -s b=in-process --vector STR-DUP-001 --json",
+        "conform run in-process --vector STR-DUP-* --json",
+        "conform run --list --vector STR-DUP-* --json",
+        "conform compare -s a=in-process -s b=in-process --vector STR-DUP-* --json",
         "conform client --list --json",
     ],
 )

@@ -134,15 +134,13 @@ def test_only_a_stable_difference_is_confirmed(monkeypatch: pytest.MonkeyPatch) 
     }
 
 
-def test_saved_trace_with_a_restart_needs_the_restarts_option(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_saved_trace_with_a_restart_needs_the_start_option(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The command says what is missing before it connects."""
     builder, saved = TraceBuilder(), tmp_path / "restart.json"
     builder.restart()
     saved.write_text(trace.encode(builder.trace()))
     assert _run(saved) == 2
-    assert "--restarts" in capsys.readouterr().err
+    assert "--start" in capsys.readouterr().err
 
 
 def test_random_traces_combine_streams_and_consumers() -> None:
@@ -151,3 +149,14 @@ def test_random_traces_combine_streams_and_consumers() -> None:
     seen = features_of_steps([step for number in range(300) for step in random_trace(1, number, fixed).steps])
     assert {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"} <= seen
     assert {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"} <= seen
+
+
+def test_budget_ends_a_run_that_can_be_resumed(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A spent budget admits one trace, ``--json`` alone prints the summary, and the next run plays the others."""
+    _serve(monkeypatch, lambda *_: None)
+    assert _run("--budget", "0s", "--state", tmp_path / "state.json", "--json") == 0
+    assert json.loads(capsys.readouterr().out)["same"] == 1
+    assert _run("--random", 12, "--budget", "1h", "--state", tmp_path / "state.json", "--json") == 0
+    assert json.loads(capsys.readouterr().out)["same"] == 12

@@ -97,7 +97,7 @@ def python(folder: Path, *words: str, given: str = "") -> subprocess.CompletedPr
         ("--version", "behaves as nats-server"),
         ("--help", "Only on Linux, macOS and WSL: serve, install-nats-server, models, demo, bench."),
         ("oracle", '"next'),
-        ("sim run raft_group --save-plan plan.yaml", "ok"),
+        ("sim run raft_group --save-plan plan.yaml", "passed: "),
         ("conform run in-process --requirement STR-DUP-001 --html r.html --json r.json", "passed"),
     ],
 )

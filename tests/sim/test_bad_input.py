@@ -162,7 +162,7 @@ def test_control_characters_and_markup_in_a_history_are_escaped(
 ) -> None:
     """Escape codes, line feeds, markup and dollar signs are shown literally in every kind of output."""
     text = EXAMPLE.replace("my cluster", "$KV.a_b_c and $JS</title>\\u001b").replace("n2", "$a_b_c$\\u0007")
-    path = saved(tmp_path, text.replace('"a"', '"\\u001b[2J[/x]\\nverdict: ok"'))
+    path = saved(tmp_path, text.replace('"a"', '"\\u001b[2J[/x]\\npassed: all"'))
     picture, report, other = tmp_path / "run.svg", tmp_path / "run.html", tmp_path / "other.jsonl"
     other.write_text(text)
 
@@ -172,11 +172,11 @@ def test_control_characters_and_markup_in_a_history_are_escaped(
     assert main(["sim", "judge", "\x1b\n"]) == 2
 
     out, err = capsys.readouterr()
-    assert "\\x1b[2J[/x]\\nverdict: ok" in out
-    assert not re.search(r"[\x07\x1b]|^verdict: ok", out + err, flags=re.MULTILINE)
+    assert "\\x1b[2J[/x]\\npassed: all" in out
+    assert not re.search(r"[\x07\x1b]|^passed: all", out + err, flags=re.MULTILINE)
     assert "refjs sim: \\x1b\\n: No such file" in err
     ET.parse(picture)
-    assert "<title>$KV.a_b_c and $JS&lt;/title&gt;\\x1b, seed 0</title>" in report.read_text("utf-8")
+    assert " ($KV.a_b_c and $JS&lt;/title&gt;\\x1b, seed 0)</title>" in report.read_text("utf-8")
 
 
 @pytest.mark.parametrize(

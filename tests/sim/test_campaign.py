@@ -98,7 +98,7 @@ def test_results_of_different_profiles_share_one_file(tmp_path: Path, capsys: py
     assert len(out.read_text().splitlines()) == 2
 
     assert main(other) == 3
-    assert "refjs sim shrink power_failure --seed 4 --profile nats-2.15 --out small.yaml" in capsys.readouterr().out
+    assert "refjs sim shrink power_failure --seed 4 --release 2.15 --out small.yaml" in capsys.readouterr().out
 
 
 def _take_interrupts() -> None:
@@ -141,7 +141,7 @@ def test_interrupt_keeps_finished_runs_and_prints_resume_command(tmp_path: Path)
         f"Interrupted; {format_count(kept, 'run')} saved. To resume: refjs sim campaign raft_group --seeds 100000"
         in reported
     )
-    assert "--profile nats-2.15" in reported
+    assert "--release 2.15" in reported
 
 
 def test_interrupt_while_a_run_is_saved_counts_that_run(

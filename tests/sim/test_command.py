@@ -37,8 +37,8 @@ def refusal(capsys: pytest.CaptureFixture[str], *words: str) -> str:
 
 
 def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> None:
-    """``list`` shows each scenario with its question."""
-    assert main(["sim", "list"]) == 0
+    """``list --all`` shows each scenario with its question."""
+    assert main(["sim", "list", "--all"]) == 0
     assert "raft_group" in capsys.readouterr().out
     assert main(["sim", "list", "--json"]) == 0
     assert [json.loads(line)["scenario"] for line in capsys.readouterr().out.splitlines()] == list(SCENARIOS)
@@ -78,12 +78,12 @@ def test_the_verdict_comes_first_and_the_table_needs_verbose(quick: Path, capsys
     words = ["sim", "run", "raft_group", "--plan", str(quick)]
     assert main(words) == 0
     short = capsys.readouterr().out.splitlines()
-    assert (short[0], len(short)) == ("verdict: ok", 5)
-    assert short[3].startswith("3 servers, 2 faults, ")
+    assert (short[0].startswith("passed: "), len(short)) == (True, 4)
+    assert short[2].startswith("3 servers, 2 faults, ")
 
     assert main([*words, "--verbose"]) == 0
     full = capsys.readouterr().out
-    assert full.startswith("verdict: ok\n")
+    assert full.startswith(f"{short[0]}\n")
     assert {line.split()[0] for line in full.splitlines() if line.strip()} >= PROPERTY_IDS.keys()
     assert "n2 is killed" in full
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from itertools import chain, islice, repeat
 from pathlib import Path
 from typing import Annotated, Final, TypeAlias, final
 
@@ -20,8 +21,11 @@ Source: TypeAlias = Callable[[int], Trace]
 """A function that returns the trace with a given number."""
 
 _BATCH: Final = 2000
-_BUDGETED_BATCH: Final = 200
-"""A batch plays one kind of trace after another, so a large batch could spend the whole budget on its first kind."""
+_BUDGETED_BATCHES: Final = (10, 20, 50, 100, 200)
+"""The sizes of the batches under a budget, of which the last one repeats.
+
+A batch plays one kind of trace after another, so a large batch could spend the whole budget on its first kind.
+"""
 _SAVE_SECONDS: Final = 2.0
 
 
@@ -114,12 +118,11 @@ class Campaign:
             if time.monotonic() > self._saved + _SAVE_SECONDS:
                 self._save_progress()
 
-        numbers = [*state.doubtful, *range(state.played, count)]
+        numbers = chain(list(state.doubtful), range(state.played, count))
         budget = budget or Budget()
-        size = _BUDGETED_BATCH if budget.is_limited else _BATCH
+        sizes = chain(_BUDGETED_BATCHES, repeat(_BUDGETED_BATCHES[-1])) if budget.is_limited else repeat(_BATCH)
         try:
-            for start in range(0, len(numbers), size):
-                traces = {number: self._source(number) for number in numbers[start : start + size]}
+            while traces := {number: self._source(number) for number in islice(numbers, next(sizes))}:
                 check(target, traces, report, budget)
                 if budget.is_spent():
                     break

@@ -72,7 +72,7 @@ def add_parser(subparsers: SubParsers) -> None:
     search.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
     add_report_flags(parser)
     add_target_and_scorecard_flags(parser)
-    vocabulary.keep_abbreviations(parser, "--server", "--strict", "--control")
+    vocabulary.keep_abbreviations(parser, "--server", "--release", "--strict", "--control")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:

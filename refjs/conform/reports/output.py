@@ -120,12 +120,14 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
     def write(path: Path | None, name: str) -> None:
         if path is None:
             return
-        text = None
+        text: str | None = None
         with catch_and_record_errors(results.errors, f"writing the {name} report"):
             text = _FORMATS[name](judged.with_errors(unique_internal_errors_json(results)), scripts)
-        if text is not None and name == "JSON":
+        if text is None:
+            return
+        if name == "JSON":
             write_json(path, text)
-        elif text is not None:
+        else:
             path.write_text(text, encoding="utf-8")
 
     if (card := judged.with_errors(unique_internal_errors_json(results)).card) is not None:

@@ -45,7 +45,9 @@ _REFUSED: Final = 1
 def add_parser(subparsers: SubParsers) -> None:
     """Add ``install-nats-server`` to the command line."""
     parser = subparsers.add_parser(
-        NAME, help="install refjs as the program nats-server", epilog=f"example: refjs {NAME} ~/.local/bin"
+        NAME,
+        help="install refjs as the program nats-server",
+        epilog=f"Exit codes: 0 done, {_REFUSED} refused or not possible. Example: refjs {NAME} ~/.local/bin",
     )
     parser.add_argument(
         "directory",

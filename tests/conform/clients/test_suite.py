@@ -21,6 +21,7 @@ from refjs.conform.clients.record import FailedError, Harm, ReportedError
 from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
 from refjs.conform.clients.session import Limits
 from refjs.conform.clients.suite import Suite
+from refjs.support.budget import Budget
 from tests.support.toolchains import LANGUAGES, build_driver
 
 ROOT = Path(__file__).parents[3]
@@ -117,6 +118,13 @@ def test_reports_show_the_finding_and_a_baseline_excuses_it(tmp_path: Path, caps
     assert "0 of 1 applicable scenarios" in files["markdown"].read_text()
     assert "\x1b" not in capsys.readouterr().out
     assert main([*shlex.split(finding["command"])[1:], "--baseline", str(files["write-baseline"])]) == 0
+
+
+def test_spent_budget_plays_only_the_first_scenario() -> None:
+    """No scenario starts after the budget is spent."""
+    scenarios = select_scenarios(["*/none"])
+    outcomes = Suite([*BROKEN, "skips"], 2, limits=SHORT).run_scenarios(scenarios, budget=Budget(0))
+    assert [each.scenario for each in outcomes] == scenarios[:1] != scenarios
 
 
 @pytest.mark.parametrize(("kind", "result"), [("error", ReportedError), ("notice", FailedError)])

@@ -156,7 +156,7 @@ class InstalledServer(ServerProcess):
 
 def check_the_three_commands(environment: Environment) -> None:
     """Run a simulation, start a server and check that server with the oracle, all outside the checkout."""
-    assert "verdict: ok" in environment.succeed("refjs", "sim", "run", "leader_crash")
+    assert "passed: " in environment.succeed("refjs", "sim", "run", "leader_crash")
     with InstalledServer(environment) as server:
         environment.succeed("refjs", "conform", "run", server.url, "--requirement", "STR-DUP-001", "--json", "run.json")
     assert '"verdict": "passed"' in (environment.project / "run.json").read_text()

@@ -77,5 +77,5 @@ def test_arguments_reach_the_script_and_its_saved_plan(tmp_path: Path, capsys: p
     assert command(capsys, str(path), "--seeds", "1")[0] == 0
     assert command(capsys, str(path), "--args", "-n 'a b'", "--out", plan)[0] == 3
     assert main(["sim", "replay", plan]) == 0
-    assert "verdict: safety" in capsys.readouterr().out
+    assert "failed: " in capsys.readouterr().out
     assert main(["sim", "app", str(path), "--args", "'a"]) == 2

@@ -109,7 +109,7 @@ def test_bad_input_gets_one_sentence(words: list[str], sentence: str, capsys: py
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("option", [("--without", "fresh-reads"), ("--profile", "nats-2.15")])
+@pytest.mark.parametrize("option", [("--without", "fresh-reads"), ("--release", "2.15")])
 def test_application_that_reads_its_writes_fails_with_the_suggested_option(
     option: tuple[str, str], capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from sim import SCENARIOS, Plan, run
-from sim.checkers.catalogue import PROPERTY_IDS, check_history
+from sim.checkers.catalogue import check_history
 from sim.faults import Kill
 from sim.histories.history import History
 from sim.histories.records import (
@@ -77,7 +77,7 @@ def test_crash_is_narrated_with_its_consequences() -> None:
         ),
         "20.0 s: all faults are healed.",
         "3 publishes: 2 acknowledged and stored; 1 unanswered. The slowest acknowledgement took 4.0 s.",
-        f"The only checked property holds; {len(PROPERTY_IDS) - 1} were not checked.",
+        "Passed: 1 property held (streams).",
     ]
 
 
@@ -102,7 +102,7 @@ def test_story_reports_lost_messages_and_the_violated_property() -> None:
     lines = told(history(acked(1, 1, 1, 2), acked(2, 2, 3, 4), holds("n1", (1, "v1"), (3, "x")), quiet(5, 6)))
 
     assert "1 acknowledged and lost" in lines[-2]
-    assert lines[-1].startswith("P3 is violated: publish v2 by p1")
+    assert lines[-1].startswith("Failed: an acknowledged message was lost. P3 is violated: publish v2 by p1")
     assert "1 acknowledged publish of p1 is lost" in lines[-1]
 
 
@@ -133,7 +133,7 @@ def test_story_makes_no_claims_about_unrecorded_state() -> None:
             "1 publish: 1 acknowledged (the stored messages were not recorded). "
             "The slowest acknowledgement took less than 1 ms."
         ),
-        "No property was checked.",
+        "Inconclusive: the history has no evidence for any property.",
     ]
 
 

@@ -64,8 +64,10 @@ def test_delivery_of_a_reused_sequence_is_counted_but_a_redelivery_is_not() -> N
     assert figure.axes[2].lines[1].get_label() == "delivered to S/worker (2)"
 
 
-def test_a_long_finding_is_left_out_of_the_title() -> None:
-    """The title names the violated properties, and does not end in the middle of a sentence."""
+def test_title_names_the_harm() -> None:
+    """The title has the worst harm in plain words, and no property ID."""
     reused = history(led(1, "n1", 1), acked(1, 1, 0, 10), acked(2, 1, 20, 30), quiet(50, 60))
 
-    assert draw(reused, check_history(reused)).get_suptitle().endswith(" violated")
+    title = draw(reused, check_history(reused)).get_suptitle()
+
+    assert title == "failed: a sequence number was reused or went backwards (by hand, seed 1)"
