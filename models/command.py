@@ -206,7 +206,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 def _add_spin_parser(subparsers: SubParsers) -> None:
     about = (
-        "SPIN checks it in small scopes, and its states are compared with those of refjs. Then known bugs are injected"
+        "The scopes are small, and the states are compared with those of refjs. Then known bugs are injected"
         " into the specification, and each one must be detected."
     )
     does, examples = "check the Promela specification with SPIN", ["models spin --json"]

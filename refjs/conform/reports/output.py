@@ -120,15 +120,14 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
     def write(path: Path | None, name: str) -> None:
         if path is None:
             return
-        text: str | None = None
+        text = None
         with catch_and_record_errors(results.errors, f"writing the {name} report"):
             text = _FORMATS[name](judged.with_errors(unique_internal_errors_json(results)), scripts)
-        if text is None:
-            return
-        if name == "JSON":
-            write_json(path, text)
-        else:
-            path.write_text(text, encoding="utf-8")
+        if text is not None:
+            if name == "JSON":
+                write_json(path, text)
+            else:
+                path.write_text(text, encoding="utf-8")
 
     if (card := judged.with_errors(unique_internal_errors_json(results)).card) is not None:
         write_markdown_and_badge(args, card)
