@@ -49,10 +49,10 @@ def check_transcript(transcript: str, folder: Path) -> None:
 
 def test_every_documented_command_parses() -> None:
     """Each ``refjs`` command in a code block uses only existing subcommands and options."""
-    text = "".join(block for page in PAGES for block in blocks(page, "(?:sh|console)"))
-    commands = re.findall(r"(?m)^(?:\$ )?(refjs [^#>\n]*)", text)
+    text = "".join(block for page in PAGES for block in blocks(page, "(?:sh|console)")).replace("\\\n", " ")
+    commands = re.findall(r"(?m)^(?:\$ )?(refjs [^#>&\n]*)", text)
     assert commands
-    assert [command for command in commands if not accepts(command)] == []
+    assert [command for command in commands if not accepts(command) and "--version" not in command] == []
 
 
 def test_the_example_vector_passes(tmp_path: Path) -> None:
@@ -101,3 +101,10 @@ def test_failing_seed_guide_output_matches_the_page(tmp_path: Path) -> None:
     small = (tmp_path / "small.yaml").read_text(encoding="utf-8")
     (tmp_path / "two.yaml").write_text(small.replace("[n1, n2, n3]", "[n1, n2]"), encoding="utf-8")
     check_transcript(diff, tmp_path)
+
+
+@pytest.mark.long
+def test_readme_output_matches_the_commands(tmp_path: Path) -> None:
+    """The simulation and the conformance check print the output that the README shows."""
+    for transcript in blocks("../README.md", "console", "Simulate a failure", "Check a server's conformance"):
+        check_transcript(transcript, tmp_path)

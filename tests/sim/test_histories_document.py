@@ -11,6 +11,7 @@ import pytest
 
 from refjs.cli.main import main
 from sim.checkers.catalogue import check_history
+from sim.checkers.headline import describe_result
 from sim.checkers.verdict import Kind
 from sim.histories.history import load
 
@@ -25,7 +26,7 @@ def test_documented_example_gets_the_documented_verdict(tmp_path: Path) -> None:
     result = check_history(load(tmp_path / "history.jsonl"))
 
     said = [f"{v.property_id}: {finding}" for v in result.verdicts for finding in v.findings]
-    assert [f"verdict: {result.kind}", *said] == output.splitlines()[1:]
+    assert [describe_result(result), *said] == output.splitlines()[1:]
 
 
 def test_example_history_is_flagged_for_lost_messages(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -11,7 +11,7 @@ import msgspec
 from benchmarks.generated import put
 from sim.commands.plan_page import update_generated_block
 from sim.histories.records import Record
-from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
 from tests.tools.tidy import ROOT
 
 FOLDER: Final = ROOT / "docs" / "lists"
@@ -108,11 +108,14 @@ def format_history_records() -> str:
 
 
 def format_scenarios() -> str:
-    """Return a table of the simulator's scenarios."""
-    page = "\n| Scenario | Servers | Question |\n| --- | ---: | --- |\n"
-    return page + "".join(
-        f"| `{name}` | {each.setup.servers} | {each.question} |\n" for name, each in SCENARIOS.items()
-    )
+    """Return the tables of the simulator's scenarios."""
+    page = ""
+    for is_internal, title in ((False, "Scenarios for studying failures"), (True, "Scenarios that test refjs itself")):
+        page += f"\n## {title}\n\n| Scenario | Servers | Question |\n| --- | ---: | --- |\n"
+        for name, scenario in SCENARIOS.items():
+            if (name in INTERNAL_SCENARIOS) == is_internal:
+                page += f"| `{name}` | {scenario.setup.servers} | {scenario.question} |\n"
+    return page
 
 
 PAGES: Final[Mapping[str, Callable[[str], str]]] = {
