@@ -1,9 +1,14 @@
-"""Presentations of a run: ``timeline`` draws it, ``story`` describes it in text, and ``figures`` has notebook plots."""
+"""Presentations of a run: ``timeline`` draws it, ``story`` describes it in text, and ``figures`` has notebook plots.
+
+``sequence`` draws a few messages as a sequence diagram, and ``inline`` shows the HTML report in a notebook.
+"""
 
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from sim.pictures.figures import COLORS, holdings, legend, logs, panels, shares
+    from sim.pictures.inline import inline_report
+    from sim.pictures.sequence import Arrow, arrows, sequence_diagram
     from sim.pictures.timeline import draw
 else:
     from refjs.support.lazy_names import lazy_names
@@ -13,8 +18,22 @@ else:
         "sim",
         {
             "sim.pictures.figures": ("COLORS", "holdings", "legend", "logs", "panels", "shares"),
+            "sim.pictures.inline": ("inline_report",),
+            "sim.pictures.sequence": ("Arrow", "arrows", "sequence_diagram"),
             "sim.pictures.timeline": ("draw",),
         },
     )
 
-__all__ = ["COLORS", "draw", "holdings", "legend", "logs", "panels", "shares"]
+__all__ = [
+    "COLORS",
+    "Arrow",
+    "arrows",
+    "draw",
+    "holdings",
+    "inline_report",
+    "legend",
+    "logs",
+    "panels",
+    "sequence_diagram",
+    "shares",
+]

@@ -1,0 +1,130 @@
+"""Sequence diagrams and inline reports show the selected messages of a run, and keep a user's text as text."""
+
+from __future__ import annotations
+
+import io
+from functools import cache
+from html.parser import HTMLParser
+from xml.etree.ElementTree import fromstring
+
+import matplotlib as mpl
+import pytest
+from matplotlib.figure import Figure
+from matplotlib.text import Annotation
+
+from sim.faults import Partition
+from sim.histories.history import History
+from sim.pictures import Arrow, arrows, inline_report, sequence_diagram
+from sim.pictures.sequence import ARROWS_MAX
+from sim.plans.actions import Action, AddStream, Publish
+from sim.plans.plan import Plan
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.scenario import Run, run
+from sim.world.capture import Capture, CapturedMessage
+from sim.world.message_text import Frame
+from sim.world.world import World
+from tests.sim.histories import history
+
+
+@cache
+def partitioned() -> Run:
+    """Return a run in which each server's client publishes once before and once after the leader is isolated."""
+    clients: tuple[Action, ...] = (AddStream(0), *(Publish(13_000, f"p{n}", 2, every_ms=2_000) for n in (1, 2, 3)))
+    plan = Plan(25_001, 40_000, (Partition(15_000, 10_000),), clients)
+    return run(SCENARIOS["partition_leader"], 1, plan, capture=True)
+
+
+def texts(figure: Figure) -> list[str]:
+    """Return the texts that the figure shows, as a viewer of its SVG file reads them."""
+    file = io.StringIO()
+    with mpl.rc_context({"svg.fonttype": "none"}):
+        figure.savefig(file, format="svg")
+    return ["".join(each.itertext()) for each in fromstring(file.getvalue()).findall(".//{*}text")]
+
+
+def test_pattern_selects_a_publish_with_its_entries_and_its_response() -> None:
+    """The acknowledgement is selected although it does not contain the pattern, and other publishes are not."""
+    found = arrows(partitioned().history, r"p1-1\b", end=14.9)
+
+    assert (found[0].source, found[0].text) == ("p1", "HPUB orders.new: Nats-Msg-Id: p1-1 p1-1")
+    assert len({each.target for each in found if "entries" in each.text}) == 2
+    assert found[-1].target == "p1"
+    assert found[-1].text.startswith('MSG _INBOX: {"stream":"ORDERS"')
+    assert not any(each.is_lost or each.is_marked or {"p2", "p3"} & {each.source, each.target} for each in found)
+    assert arrows(partitioned().history, r"p1-1\b", kinds=("publish",), end=14.9) == found[:1]
+
+
+def test_partition_is_a_note_and_its_messages_are_lost_or_delayed() -> None:
+    """No message crosses a partition as a plain arrow."""
+    note, *later = arrows(partitioned().history, r"p\d-2\b", begin=15, end=24)
+    crossing = [
+        each for each in later if note.source in {each.source, each.target} and "p" not in each.source + each.target
+    ]
+
+    assert note == Arrow(15, note.source, note.source, "partitioned", is_marked=True)
+    assert {each.is_lost for each in crossing} == {True, False}
+    assert all(each.is_lost or each.text.startswith("(delayed until 25.") for each in crossing)
+
+
+def test_ack_is_selected_without_the_requests_in_its_packet() -> None:
+    """An ack often shares its packet with the next pull request, whose responses belong to another message."""
+    capture = Capture(World(1))
+    sent = ("MSG a 1 $JS.ACK.S.c.1 wanted", "PUB $JS.ACK.S.c.1 PUB next _INBOX.2", "MSG _INBOX.2 other")
+    capture.messages += [CapturedMessage(0, "a", "b", Frame("any", text), [0]) for text in sent]
+
+    found = arrows(History(capture=capture), "wanted")
+
+    assert [each.text for each in found] == ["MSG a 1 $JS.ACK wanted", "PUB $JS.ACK PUB next _INBOX"]
+
+
+def test_history_without_a_capture_is_rejected() -> None:
+    """The error says how to get the messages."""
+    with pytest.raises(ValueError, match="capture=True"):
+        arrows(history())
+
+
+def test_arrows_point_from_the_source_to_the_target() -> None:
+    """Lifelines are in the requested order, each message has a row, and a lost message does not reach its target."""
+    messages = [Arrow(1, "a", "b", "one"), Arrow(2.5, "b", "c", "two"), Arrow(3, "c", "b", "three", is_lost=True)]
+    (axes,) = sequence_diagram(messages, lifelines=("c",)).axes
+
+    assert [label.get_text() for label in axes.get_xticklabels()] == ["c", "a", "b"]
+    assert [label.get_text() for label in axes.get_yticklabels()] == ["1.000 s", "2.500 s", "3.000 s"]
+    drawn = [(each.xyann, each.xy) for each in axes.texts if isinstance(each, Annotation) and each.arrow_patch]
+    assert drawn == [((1, 0), (2, 0)), ((2, 1), (0, 1))]
+    assert axes.lines[-1].get_xydata().tolist() == [[0, 2], [1.7, 2]]  # type: ignore[union-attr]
+
+
+def test_text_of_a_user_is_drawn_as_written() -> None:
+    """Dollar signs start no formula, markup stays text, and control characters are visible."""
+    hostile = r"$\frac$ <b>&"
+    shown = texts(sequence_diagram([Arrow(0, hostile, "b", hostile), Arrow(0, "b", "b", "bell\x07")], hostile))
+
+    assert shown.count(hostile) == 3
+    assert any(text.startswith("bell\\") for text in shown)
+
+
+def test_title_says_if_messages_are_left_out() -> None:
+    """A diagram of too many messages is cut, and one of none is still drawn."""
+    (axes,) = sequence_diagram([Arrow(0, "a", "b", "x")] * 1000, "many").axes
+
+    assert len(axes.get_yticks()) == ARROWS_MAX
+    assert axes.get_title("left") == f"many (the first {ARROWS_MAX} of 1000 messages)"
+    assert texts(sequence_diagram([], "none")) == ["none (no messages)"]
+
+
+def test_inline_report_is_one_sandboxed_frame() -> None:
+    """The whole page is an attribute of the frame, so none of its markup reaches the notebook."""
+    report = inline_report(partitioned().history, partitioned().result)
+    tags: list[tuple[str, dict[str, str | None]]] = []
+
+    class Parser(HTMLParser):
+        def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+            tags.append((tag, dict(attrs)))
+
+    Parser().feed(report._repr_html_())
+
+    ((tag, attributes),) = tags
+    assert (tag, attributes["sandbox"], attributes["srcdoc"]) == ("iframe", "allow-scripts", report.page)
+    assert "<title>partition_leader, seed 1</title>" in report.page
+    assert "Jupyter" in repr(report)
