@@ -9,15 +9,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Final, final
+from zlib import crc32
 
 import msgspec
 
-from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.engine.leaf_options import LeafOptions
+from refjs.core.engine.options import BrokerOptions
+from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.durations import Duration, nanoseconds
 from refjs.testing.virtual import VirtualServer
+from sim.leafnodes.link import PORT, LeafLink
 
 _ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND
@@ -78,6 +82,17 @@ class _Info(msgspec.Struct, frozen=True):
 
 
 @final
+class _Message(msgspec.Struct, frozen=True):
+    seq: Seq
+    data: bytes = b""
+
+
+@final
+class _Found(msgspec.Struct, frozen=True):
+    message: _Message
+
+
+@final
 class Received:
     """A received message, with its stream sequence and delivery count.
 
@@ -95,6 +110,10 @@ class Received:
     def ack(self) -> None:
         """Acknowledge the message."""
         self._bench.send(wire.pub(self._reply, b"+ACK"))
+
+    def in_progress(self) -> None:
+        """Tell the server that the message is still being processed, which restarts its ``ack_wait``."""
+        self._bench.send(wire.pub(self._reply, b"+WPI"))
 
     def nak(self, delay_seconds: Duration = 0) -> None:
         """Request redelivery after a delay, such as ``"5s"``; a bare number is in seconds."""
@@ -117,10 +136,15 @@ class Inbox:
 
 @final
 class Workbench:
-    """A JetStream broker with one connected client."""
+    """A JetStream broker with one connected client. ``domain`` is its JetStream domain, which ``connect_to`` needs."""
 
-    def __init__(self) -> None:
-        self.server = VirtualServer()
+    def __init__(self, domain: str = "") -> None:
+        name = ServerId(domain)
+        options = BrokerOptions(server_name=name, server_id=name, domain=domain, leaf=LeafOptions(port=PORT))
+        self.server = VirtualServer(options, seed=crc32(domain.encode())) if domain else VirtualServer()
+        self._domain = domain
+        self._link: LeafLink | None = None
+        self._linked: tuple[Workbench, ...] = (self,)
         self._began = self.server.now
         self._client = self.server.connect()
         self._parser = ClientParser()
@@ -138,10 +162,28 @@ class Workbench:
 
         Each timer that expires during the interval fires at its scheduled time.
         """
-        until = self.server.now + nanoseconds(seconds, unit=SECOND)
+        self._advance_to(self.server.now + nanoseconds(seconds, unit=SECOND))
+
+    def _advance_to(self, until: Nanos) -> None:
         while self.server.now < until:
-            self.server.advance_to(min(until, self.server.now + _PING_NS))
-            self._dispatch_received_messages()
+            (self._link or self.server).advance_to(min(until, self.server.now + _PING_NS))
+            self._exchange_data()
+
+    def connect_to(self, hub: Workbench) -> LeafLink:
+        """Make this broker a leaf node of ``hub``, and return the link. ``advance`` then moves both clocks.
+
+        Raises ``ValueError`` unless the two have different domains and no link yet.
+        """
+        if not self._domain or hub._domain in {"", self._domain}:
+            raise ValueError('a leaf node and its hub need different domains; create each as Workbench(domain="NAME")')
+        if self._link or hub._link:
+            raise ValueError("a workbench can have only one leaf node link; create a new workbench")
+        for bench in (self, hub):
+            bench._advance_to(max(self.server.now, hub.server.now))  # noqa: SLF001 - the same class
+        link = self._link = hub._link = LeafLink(self.server, hub.server)
+        self._linked = hub._linked = (self, hub)
+        self._exchange_data()
+        return link
 
     def stream(self, name: str, *subjects: str, **settings: object) -> None:
         """Create a stream, or raise ``RefusedError`` if the server rejects the request.
@@ -165,6 +207,12 @@ class Workbench:
         """Return the current state of a stream."""
         answer = self._request_api(f"STREAM.INFO.{stream}", {"subjects_filter": ">"})
         return msgspec.json.decode(answer, type=_Info).state
+
+    def last(self, stream: str, subject: str) -> tuple[Seq, str]:
+        """Return the sequence and the text of a subject's last message, or raise ``RefusedError`` if there is none."""
+        answer = self._request_api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject})
+        message = msgspec.json.decode(answer, type=_Found).message
+        return message.seq, message.data.decode()
 
     def publish(self, subject: str, text: str = "", head: Mapping[str, str] | None = None) -> Stored:
         """Publish a message with the headers ``head``, and return the stream's acknowledgement.
@@ -191,13 +239,22 @@ class Workbench:
     def send(self, data: bytes) -> None:
         """Send raw protocol data to the server, and process the server's responses."""
         self._client.send(data)
-        self._dispatch_received_messages()
+        self._exchange_data()
+
+    def _exchange_data(self) -> None:
+        if self._link is not None:
+            self._link.carry()
+        for bench in self._linked:
+            bench._dispatch_received_messages()  # noqa: SLF001 - the same class
 
     def _request_api(self, operation: str, body: Mapping[str, object]) -> bytes:
         return self._request_payload_or_raise(f"$JS.API.{operation}".encode(), msgspec.json.encode(body), b"")
 
     def _request_payload_or_raise(self, subject: bytes, body: bytes, block: bytes) -> bytes:
-        answer, *_ = self._request_all_replies(subject, body, block)
+        answers = self._request_all_replies(subject, body, block)
+        if not answers:
+            raise RefusedError(f"no response on {subject.decode()}")
+        answer = answers[0]
         if headers.status_text(answer.headers):
             raise RefusedError(f"no responders on {subject.decode()}")
         refused = msgspec.json.decode(answer.payload, type=_Status).error

@@ -69,10 +69,15 @@ class Driver(Generic[B, C]):
 
     def accept(self, client: C) -> None:
         """Open a connection to the broker for ``client``."""
+        conn = self.register(client)
+        self.turn(ConnectionOpened(conn, _HOST, _FIRST_PORT + conn))
+
+    def register(self, client: C) -> ConnId:
+        """Give ``client`` the next connection ID. The caller tells the broker what kind of connection it is."""
         conn = self.next_conn()
         self._last_id = conn
         self.clients[conn], self._parsers[conn] = client, Parser(max_payload=self.broker.max_payload)
-        self.turn(ConnectionOpened(conn, _HOST, _FIRST_PORT + conn))
+        return conn
 
     def feed(self, conn: ConnId, data: bytes) -> None:
         """Pass ``data`` to the broker as if one socket read on the connection had returned it."""
