@@ -1,9 +1,10 @@
 # `make help` lists the targets. Every target works in a fresh clone, because it first brings .venv up to date.
 
 BIN := .venv/bin
-# Marker files: .venv has the packages for the demo, or those for all checks as well.
+# Marker files: .venv has the packages for the demo, those for all checks as well, or JupyterLab as well.
 DEMO := .venv/.demo
 CURRENT := .venv/.current
+JUPYTER := .venv/.jupyter
 # The version that CI tests comes first.
 PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3 python
 TESTS := $(BIN)/python -m pytest -n 2 --dist worksteal
@@ -12,7 +13,7 @@ QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/
 RERUNS := $(if $(CI),--max-suite-reruns=5)
 
 .PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check lists bench wheel compiled \
-	determinism nightly search mutants notebooks package-check readme-check constraints clean
+	determinism nightly search mutants jupyter notebooks package-check readme-check constraints clean
 .DEFAULT_GOAL := help
 
 help: ## | list the targets
@@ -73,8 +74,12 @@ determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on th
 	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
 	  $(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
 
-notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current; WRITE=1 updates them
-	@$(BIN)/python -m tests.tools.notebooks $(if $(WRITE),--write)
+jupyter: $(JUPYTER) ## | open the notebooks in JupyterLab; OPTIONS="--no-browser --port 9999" passes options to it
+	@$(BIN)/jupyter lab --ip 127.0.0.1 $(if $(filter 0,$(shell id -u)),--allow-root) $(OPTIONS) \
+	  --ServerApp.root_dir=. --LabApp.default_url=/lab/tree/notebooks/01_leader_crash.ipynb
+
+notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current; WRITE=1 updates them, OTHER=1 tries other parameters
+	@$(BIN)/python -m tests.tools.notebooks $(if $(WRITE),--write) $(if $(OTHER),--other)
 
 package-check: $(CURRENT) ## | build the package, install it into new environments and use it there
 	@$(BIN)/python -m pytest -v -m slow tests/release/package
@@ -125,13 +130,13 @@ endef
 # Prints a dot every second until the recipe line ends.
 DOTS := (while sleep 1; do printf .; done) & trap "kill $$!; echo" EXIT; trap "exit 130" INT TERM
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
-# $(call INSTALL,EXTRA).  uv installs in a fraction of pip's time.  It ignores pip's settings, so pip does the work if
+# $(call INSTALL,EXTRA[,PACKAGES]).  uv installs in a fraction of pip's time.  It ignores pip's settings, so pip does the work if
 # those name an index, or if uv fails.  --no-compile saves time, because most installed modules are never imported.
 define INSTALL
 { ! $(BIN)/python -m pip config list | grep -q index && \
   { [ -x $(BIN)/uv ] || $(PIP) install -c constraints.txt uv; } && \
-  REFJS_CORE=python $(BIN)/uv pip install --quiet --python $(BIN)/python -c constraints.txt -e '.[$1]'; } || \
-REFJS_CORE=python $(PIP) install --no-compile -c constraints.txt -e '.[$1]'
+  REFJS_CORE=python $(BIN)/uv pip install --quiet --python $(BIN)/python -c constraints.txt -e '.[$1]' $2; } || \
+REFJS_CORE=python $(PIP) install --no-compile -c constraints.txt -e '.[$1]' $2
 endef
 
 $(DEMO): pyproject.toml constraints.txt
@@ -141,4 +146,9 @@ $(DEMO): pyproject.toml constraints.txt
 
 $(CURRENT): $(DEMO)
 	@printf "Adding the test tools to .venv (first run only) "; $(DOTS); $(call INSTALL,dev)
+	@touch $@
+
+JUPYTERLAB := 'jupyterlab>=4.2,<5'
+$(JUPYTER): $(DEMO)
+	@printf "Adding JupyterLab to .venv (first run only) "; $(DOTS); $(call INSTALL,notebooks,$(JUPYTERLAB))
 	@touch $@

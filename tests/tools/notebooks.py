@@ -1,17 +1,20 @@
 """``make notebooks``: run every notebook, and check that its stored outputs and figures are current.
 
-``--write`` stores the new outputs instead. The executed notebooks are also left in ``build/notebooks``.
+``--write`` stores the new outputs instead. ``--other`` runs each notebook with the parameters in ``OTHER``, and checks
+its conclusion. The executed notebooks are left in ``build/notebooks``.
 """
 
 from __future__ import annotations
 
 import argparse
+import ast
 import base64
 import difflib
 import io
+import re
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -29,8 +32,49 @@ CELL_SECONDS: Final = 300
 BYTES_MAX: Final = 200_000
 README_FIGURE: Final = ("01_leader_crash.ipynb", SOURCES / "leader_crash.png")
 """The notebook whose first figure the README shows, and the file of that figure."""
+OTHER: Final[dict[str, tuple[dict[str, object], str]]] = {
+    "01": ({"SEED": 7, "RUNS": 1, "SERVERS": 5, "ROUTES_END": True}, "times, for 0.0"),
+    "02": ({"PARTITION_S": 2, "CLIENTS_TOO": True, "SEED": 4, "RUNS": 2}, "caused no split brain"),
+    "03": (
+        {"SYNC_INTERVALS_S": (5, 120), "MOMENTS": (0.1, 0.9), "WITHOUT_POWER": ("leader",), "RATE": 2, "SEED": 2},
+        "lost no acknowledged message",
+    ),
+    "04": (
+        {"MESSAGES": 12, "HANDLER_S": 8, "WORKERS": 3, "BUFFER": 1, "ACK_WAIT_S": 5, "MAX_ACK_PENDING": 2},
+        "prevent every repeat: in-progress acks, ack_wait 16 s.",
+    ),
+    "05": ({"DUPLICATE_WINDOW_S": 600, "RETRY_DELAYS_S": (300, 0.5, 599.9)}, "protected 3 of 3 retries"),
+    "06": (
+        {"JOBS": 150, "POISON": (3,), "CRASH_CHANCE": 0, "ACK_WAIT_S": 10, "BACKOFF_S": (2, 4, 8), "MAX_DELIVER": 2},
+        "gave up on no good job",
+    ),
+    "07": (
+        {"OUTAGES_S": (12,), "SCALE_AT_S": 20, "SNAPSHOT_ENTRIES": 5000, "RATE": 4, "SEED": 3},
+        "| log entries |",
+    ),
+    "08": ({"CLIENTS": 2, "INCREMENTS": 5, "THINK_MS": 1, "PAUSE_MS": 5000, "SEED": 2}, "No two increments overlapped"),
+    "09": (
+        {"MAX_AGE_S": 20, "JUMP_S": -2, "WRONG_FOR_S": 40, "SEED": 2},
+        "follower's wrong clock did not measurably change",
+    ),
+    "10": ({"OUTAGE_S": 100, "SILENT": True, "MAX_AGE_S": 150, "RATE": 1}, "The mirror got every message"),
+    "11": (
+        {"RATE": 5, "PUBLISH_FOR_S": 40, "MAX_MSGS": 150, "MAX_AGE_S": 30, "SLOW_EVERY_S": 7, "REPLAY_AT_S": 10},
+        "The slow consumer missed nothing",
+    ),
+    "12": ({"SIZES": (7, 3, 4), "FAR": "zones", "RUNS": 3}, "across zones"),
+    "13": ({"RUNS": 30, "SEED": 100}, "within the sampling error. For refjs"),
+    "14": ({"FILE": "../examples/applications/not_idempotent.py", "SEEDS": 30}, "was charged 2 times"),
+    "15": (
+        {"REPLICAS": 3, "SYNC_INTERVAL": "30s", "DOWN_S": 20},
+        "If the leader loses power, the stream loses nothing",
+    ),
+    "16": ({"FINDING": "bit_flips", "SEEDS": 6}, "`bit_flips`, refjs: 0 of 6 runs lost"),
+}
+"""For each notebook's number, other parameters and a part of the conclusion that they must lead to."""
 
 _PNG: Final = "image/png"
+_HTML: Final = "text/html"
 _COLORS: Final = 40
 _SHADE_TOLERANCE: Final = 48
 """Two pixels count as equal if their grey levels differ by at most this much, because antialiasing varies."""
@@ -50,6 +94,8 @@ def execute(notebook: NotebookNode) -> None:
         if "outputs" in cell:
             cell.outputs = [output for output in cell.outputs if output.get("name") != "stderr"]
     for output in _outputs(notebook):
+        # An inline report is larger than the rest of its notebook, and works only where its scripts may run.
+        output.get("data", {}).pop(_HTML, None)
         if _PNG in output.get("data", {}):
             output.data[_PNG] = base64.b64encode(_compressed(base64.b64decode(output.data[_PNG]))).decode()
 
@@ -85,8 +131,47 @@ def figures(notebook: NotebookNode) -> list[bytes]:
 
 
 def _lines(notebook: NotebookNode) -> list[str]:
-    texts = [each.get("text") or each.get("data", {}).get("text/plain", "") for each in _outputs(notebook)]
-    return "\n".join(texts).splitlines()
+    return "\n".join(map(_text, _outputs(notebook))).splitlines()
+
+
+def _text(output: NotebookNode) -> str:
+    data = output.get("data", {})
+    return str(output.get("text") or data.get("text/markdown") or data.get("text/plain", ""))
+
+
+def _code_cells(notebook: NotebookNode) -> list[NotebookNode]:
+    return [cell for cell in notebook.cells if cell.cell_type == "code"]
+
+
+def _names(code: str, context: type[ast.expr_context]) -> set[str]:
+    nodes = ast.walk(ast.parse(re.sub(r"^%.*", "", code, flags=re.MULTILINE)))
+    return {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, context)}
+
+
+def check_layout(notebook: NotebookNode) -> str:
+    """Return why a reader could not experiment with ``notebook``, or an empty string."""
+    first, *rest = _code_cells(notebook)
+    if first.metadata.get("tags") != ["parameters"]:
+        return "its first code cell must have the tag `parameters`"
+    if not rest or rest[-1].metadata.get("tags") != ["conclusion"]:
+        return "its last code cell must have the tag `conclusion`"
+    code, parameters = "\n".join(cell.source for cell in rest), _names(first.source, ast.Store)
+    ignored = (parameters - _names(code, ast.Load)) | (parameters & _names(code, ast.Store))
+    return f"it ignores or overwrites these parameters: {', '.join(sorted(ignored))}" if ignored else ""
+
+
+def set_parameters(notebook: NotebookNode, values: Mapping[str, object]) -> None:
+    """Change the parameter cell as a reader would. Raise ``ValueError`` if it lacks one of the names."""
+    cell = _code_cells(notebook)[0]
+    unknown = values.keys() - _names(cell.source, ast.Store)
+    if unknown:
+        raise ValueError(f"the notebook has no parameter {', '.join(sorted(unknown))}")
+    cell.source += "".join(f"\n{name} = {value!r}" for name, value in values.items())
+
+
+def conclusion(notebook: NotebookNode) -> str:
+    """Return the output of the cell that computes the conclusion."""
+    return "\n".join(map(_text, _code_cells(notebook)[-1].outputs))
 
 
 def look_alike(one: bytes, other: bytes) -> bool:
@@ -100,6 +185,8 @@ def look_alike(one: bytes, other: bytes) -> bool:
 def differences(stored: NotebookNode, executed: NotebookNode) -> list[str]:
     """Return lines that describe how the stored outputs differ from the new ones."""
     found = list(difflib.unified_diff(_lines(stored), _lines(executed), "stored", "executed", lineterm="", n=0))
+    if any(_HTML in each.get("data", {}) for each in _outputs(stored)):
+        found.insert(0, "Jupyter has saved an inline report in it")
     old, new = figures(stored), figures(executed)
     if len(old) != len(new):
         return [*found[:_DIFF_LINES], f"{len(old)} figures are stored, but the notebook draws {len(new)}"]
@@ -112,13 +199,8 @@ def run(path: Path, *, writes: bool) -> str:
     if f"({path.name})" not in (SOURCES / "README.md").read_text("utf-8"):
         return "notebooks/README.md does not list it"
     stored, executed = (nbformat.read(path, as_version=4) for _ in range(2))  # type: ignore[no-untyped-call]
-    try:
-        execute(executed)
-    except (CellExecutionError, CellTimeoutError) as error:
-        return str(error)
-    finally:
-        TARGETS.mkdir(parents=True, exist_ok=True)
-        nbformat.write(executed, TARGETS / path.name)  # type: ignore[no-untyped-call]
+    if wrong := check_layout(stored) or _execute_and_save(executed, TARGETS / path.name):
+        return wrong
     changes = differences(stored, executed)
     if changes and not writes:
         return "\n".join(["its outputs are out of date; run `make notebooks WRITE=1`, and reread its text", *changes])
@@ -128,6 +210,30 @@ def run(path: Path, *, writes: bool) -> str:
     if path.stat().st_size > BYTES_MAX:
         return f"it has more than {BYTES_MAX:,} bytes; draw fewer or smaller figures"
     return _readme_figure(stored, writes=writes) if path.name == README_FIGURE[0] else ""
+
+
+def run_with_other_parameters(path: Path, folder: Path = TARGETS / "other") -> str:
+    """Execute one notebook with its entry of ``OTHER``. Return what is wrong with it, or an empty string."""
+    notebook = nbformat.read(path, as_version=4)  # type: ignore[no-untyped-call]
+    usual, (values, expected) = conclusion(notebook), OTHER[path.name[:2]]
+    set_parameters(notebook, values)
+    if wrong := _execute_and_save(notebook, folder / path.name):
+        return wrong
+    found = conclusion(notebook)
+    if found == usual:
+        return "its conclusion does not depend on the parameters"
+    return "" if expected in found else f"its conclusion should contain {expected!r}, but is:\n{found}"
+
+
+def _execute_and_save(notebook: NotebookNode, target: Path) -> str:
+    try:
+        execute(notebook)
+    except (CellExecutionError, CellTimeoutError) as error:
+        return str(error)
+    finally:
+        target.parent.mkdir(parents=True, exist_ok=True)
+        nbformat.write(notebook, target)  # type: ignore[no-untyped-call]
+    return ""
 
 
 def _readme_figure(notebook: NotebookNode, *, writes: bool) -> str:
@@ -140,14 +246,16 @@ def _readme_figure(notebook: NotebookNode, *, writes: bool) -> str:
 def main() -> int:
     """Run the notebooks, and return the number that failed as the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.tools.notebooks", description=__doc__)
-    parser.add_argument("--write", action="store_true", help="store the new outputs in the notebooks")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--write", action="store_true", help="store the new outputs in the notebooks")
+    mode.add_argument("--other", action="store_true", help="use a second set of parameters, and check the conclusions")
     parser.add_argument("prefixes", nargs="*", help="run only the notebooks whose names start with these")
     args = parser.parse_args()
     failed = 0
     paths = [path for path in sorted(SOURCES.glob("*.ipynb")) if path.name.startswith(tuple(args.prefixes or [""]))]
     for path in paths:
         started = time.monotonic()
-        wrong = run(path, writes=args.write)
+        wrong = run_with_other_parameters(path) if args.other else run(path, writes=args.write)
         failed += bool(wrong)
         print(f"{path.name}: {'FAILED' if wrong else 'ok'} in {time.monotonic() - started:.1f} s", wrong, flush=True)
     print(f"{len(paths) - failed} passed, {failed} failed; executed copies are in {TARGETS.relative_to(ROOT)}")
