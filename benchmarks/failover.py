@@ -137,6 +137,7 @@ def predict(kind: str, kills: int, idle: float) -> Times:
         crowd.create_stream(0)
         crowd.run(2)
         crowd.set_event_processing_time(work)
+        _simulated_store(crowd)  # The real client publishes until the kill, which restarts the election timers.
         elected, acknowledged = _fail_over(crowd, noticed=noticed)
         times["elected"].append(round(elected, 3))
         times["acknowledged"].append(round(acknowledged, 3))
