@@ -51,7 +51,7 @@ COMMANDS: Final = {
     "ctl": Command("refjs.control.command", "", "control time and faults on a test server", "ctl advance 1h"),
     "explain": Command(
         "refjs.explain.command",
-        "conform",
+        "explain",
         "find the cause of a problem on any server",
         "explain -s nats://127.0.0.1:4222",
     ),
@@ -96,7 +96,9 @@ _SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
 _CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
-EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO}
+EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO} | {
+    "explain": _CONFORM  # The extra adds the modules of ``server``, which only some logins and the web page need.
+}
 """Maps each pip extra to the third-party modules that its subcommands need."""
 
 

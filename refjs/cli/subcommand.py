@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 import sys
-from io import TextIOWrapper
+from contextlib import redirect_stderr
+from io import StringIO, TextIOWrapper
 from types import ModuleType
 from typing import Final
 
@@ -14,17 +15,24 @@ WRONG_USAGE: Final = 2
 def run(module: ModuleType, words: list[str]) -> int:
     """Run a subcommand and return its exit code.
 
-    ``module`` must define ``add_parser(subparsers)`` and ``run(arguments)``.
+    ``module`` must define ``add_parser(subparsers)`` and ``run(arguments)``. It may define
+    ``report_wrong_usage(words, problem)``, which can return another exit code for an invalid command line.
     """
     # A subcommand may print names from input files, which can contain characters that the terminal cannot encode.
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     parser = argparse.ArgumentParser(prog="refjs")
     module.add_parser(parser.add_subparsers(dest="command", required=True))
+    report = getattr(module, "report_wrong_usage", lambda _words, _problem: None)
     try:
-        parsed, unknown = parser.parse_known_args(words)
+        with redirect_stderr(complaint := StringIO()):
+            parsed, unknown = parser.parse_known_args(words)
     except SystemExit as ended:  # argparse has already printed the error or the help text.
+        if ended.code == WRONG_USAGE:
+            return report(words, complaint.getvalue().rpartition(": error: ")[2].strip()) or WRONG_USAGE
         return ended.code if isinstance(ended.code, int) else WRONG_USAGE
+    finally:
+        sys.stderr.write(complaint.getvalue())
     # For an unknown argument, argparse would print the usage of ``refjs`` instead of the usage of the subcommand.
     if unknown:
         names = ("refjs", parsed.command, getattr(parsed, f"{parsed.command}_command", ""))
@@ -32,5 +40,5 @@ def run(module: ModuleType, words: list[str]) -> int:
         sys.stderr.write(
             f"{command}: unrecognized arguments: {' '.join(unknown)}; run {command} --help to list the options\n"
         )
-        return WRONG_USAGE
+        return report(words, f"an argument is unknown; run {command} --help to list the options") or WRONG_USAGE
     return int(module.run(parsed))

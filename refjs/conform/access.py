@@ -143,16 +143,21 @@ def _parse_credentials(parts: SplitResult) -> Mapping[str, str]:
 
 def _read_seed_or_creds_file(path: str, *, needs_jwt: bool) -> tuple[Mapping[str, str], Callable[[bytes], str]]:
     """Return the login in a seed file or a credentials file, and the function that signs with its seed."""
-    try:
-        from nacl.signing import SigningKey  # noqa: PLC0415 (only nkeys need this library)
-    except ImportError as error:
-        raise TargetError("A login with an nkey needs PyNaCl. Install it with: pip install pynacl") from error
     # A user may pass the seed itself by mistake, so the error does not quote such a name.
     name = "The file for the nkey" if SEED.search(path) or JWT.search(path) else path
     try:
         text = read_key_file(path)
     except OSError as error:
         raise TargetError(f"{name}: cannot be read: {error.strerror}.") from None
+    return parse_seed_or_creds(text, name, needs_jwt=needs_jwt)
+
+
+def parse_seed_or_creds(text: str, name: str, *, needs_jwt: bool) -> tuple[Mapping[str, str], Callable[[bytes], str]]:
+    """Return the login in the text of a seed or of credentials, and the function that signs. Errors quote ``name``."""
+    try:
+        from nacl.signing import SigningKey  # noqa: PLC0415 (only nkeys need this library)
+    except ImportError as error:
+        raise TargetError("A login with an nkey needs PyNaCl. Install it with: pip install pynacl") from error
     seed, jwt = SEED.search(text), JWT.search(text)
     try:
         role, raw = nkey.decode_seed(seed[0] if seed else "")

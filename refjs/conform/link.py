@@ -134,7 +134,7 @@ class SocketLink(Link):
             sock = self._set_up_tls_and_auth(conn, socket.create_connection(address, _CONNECT_SECONDS), address[0])
         except (OSError, UnicodeError) as error:
             host, port = address
-            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {_describe_connection_error(error)}.") from error
+            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {describe_connection_error(error)}.") from error
         self._sockets[conn] = sock
         self._selector.register(sock, selectors.EVENT_READ, conn)
 
@@ -194,7 +194,7 @@ class SocketLink(Link):
 
     def _read(self, conn: str) -> Arrival | None:
         try:
-            data = _read_socket(self._sockets[conn])
+            data = read_socket(self._sockets[conn])
         except OSError:
             data = b""
         if data is None:
@@ -236,7 +236,7 @@ def _read_server_info_line(sock: socket.socket) -> bytes:
     return data
 
 
-def _read_socket(sock: socket.socket) -> bytes | None:
+def read_socket(sock: socket.socket) -> bytes | None:
     """Read from a socket that is ready. Return None if only TLS bookkeeping or part of a TLS record has arrived."""
     if not isinstance(sock, ssl.SSLSocket):
         return sock.recv(_READ_SIZE)
@@ -249,7 +249,8 @@ def _read_socket(sock: socket.socket) -> bytes | None:
         sock.settimeout(_SEND_SECONDS)
 
 
-def _describe_connection_error(error: OSError | UnicodeError) -> str:
+def describe_connection_error(error: OSError | UnicodeError) -> str:
+    """Return why a connection failed, as a clause."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate was rejected ({error.verify_message.rstrip('.')}); name its authority with --tlsca"
     if isinstance(error, ssl.SSLError):

@@ -5,26 +5,30 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import pairwise
 from typing import Final
 
 from refjs.conform.access import TargetError
 from refjs.conform.flags import add_login_and_tls_flags
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
+from refjs.explain.live import check_formats
 from refjs.explain.live.examination import UNKNOWN, Report, answer_or_list_problems, listen_and_collect_facts
-from refjs.explain.live.live_facts import LiveFacts
+from refjs.explain.live.live_facts import LiveFacts, Observer
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.reader import Settings
-from refjs.explain.live.target import connect, find_system_target, find_target
+from refjs.explain.live.target import connect, connect_to_first, find_system_target, find_targets
 from refjs.explain.rules.answer import Question, QuestionError, check_question
 from refjs.explain.rules.causes import Symptom
 from refjs.explain.rules.phrases import describe_duration
+from refjs.explain.rules.record import Decision
 from refjs.support import vocabulary
 from refjs.support.help_text import add_command
 from refjs.support.lazy_names import missing_extra_message
-from refjs.support.terminal import escape_control_chars
+from refjs.support.terminal import Progress, escape_control_chars
 
 _DURATION_MAX: Final = 3600 * SECOND
 _DIGITS_MAX: Final = 19
@@ -32,7 +36,7 @@ _EXIT_CODES: Final = {
     0: "ok: no problem was found; the cause of a symptom may be an intended setting",
     1: "warning: for example, messages have waited 30 s for a durable consumer's client, or have reached max_deliver",
     2: "critical: for example, a stream has no quorum or is full, or a consumer only redelivers; or a flag is invalid",
-    3: "unknown: the server, its streams or its consumers could not be read",
+    3: "unknown: the server, its streams or its consumers could not be read, or no rule explains the symptom",
 }
 
 
@@ -44,6 +48,10 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
     where = "the server (default: NATS_URL, the selected context, or 127.0.0.1:4222)"
     vocabulary.add_server_option_and_argument(parser, where)
     vocabulary.add_json_option(parser, "print the answer as JSON")
+    about = (
+        "the output; nagios and prometheus follow those systems' conventions, also for the exit code (default: text)"
+    )
+    parser.add_argument("--format", choices=("text", "json", "nagios", "prometheus"), help=about)
     add = parser.add_argument_group("the question").add_argument
     add("--stream", default="", help="ask about this stream")
     add("--consumer", default="", help="ask about this consumer")
@@ -73,12 +81,26 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
     )
     add("--system", metavar="URL", help="a URL with a login for the system account, or the name of such a context")
     _add_web_page_flags(parser)
+    _add_request_flags(parser)
+    add_login_and_tls_flags(parser)
+    about = "A secret can also be given as env://NAME, file://PATH, op://ITEM, nsc://USER or data:;base64,TEXT."
+    add = parser.add_argument_group("further settings of the nats command", about).add_argument
+    add("--jwt", dest="user_jwt", metavar="JWT", help="log in with this user JWT")
+    add("--seed", dest="user_seed", metavar="SEED", help="the nkey seed for --jwt")
+    add("--socks-proxy", metavar="URL", help="connect through this SOCKS5 proxy")
+    add("--no-context", action="store_true", help="ignore the selected context")
+    newer = ("--format", "--js-event-prefix", "--jwt", "--seed", "--socks-proxy", "--no-context")
+    vocabulary.keep_abbreviations(parser, "--server", *newer)
+
+
+def _add_request_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("requests").add_argument
     add("--context", metavar="NAME", help="a context of the nats command, or its JSON file")
     add("--js-domain", dest="jetstream_domain", metavar="DOMAIN", help="the JetStream domain")
     add(
         "--js-api-prefix", dest="jetstream_api_prefix", metavar="PREFIX", help="the prefix of an imported JetStream API"
     )
+    add("--js-event-prefix", dest="jetstream_event_prefix", metavar="PREFIX", help="the prefix of imported advisories")
     add("--inbox-prefix", metavar="PREFIX", help="the prefix of reply subjects (default: _INBOX)")
     add(
         "--rate", type=_parse_count, default=Settings().rate, help="the most requests per second (default: %(default)s)"
@@ -86,12 +108,9 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
     add(
         "--timeout",
         type=_parse_duration,
-        default=Settings().timeout,
         metavar="DURATION",
-        help="the wait for a response (default: 5s)",
+        help="the wait for a response (default: NATS_TIMEOUT, or 5s)",
     )
-    add_login_and_tls_flags(parser)
-    vocabulary.keep_abbreviations(parser, "--server")
 
 
 def _add_web_page_flags(parser: argparse.ArgumentParser) -> None:
@@ -136,36 +155,60 @@ def _parse_http_url(word: str) -> str:
 def open_server_connections(args: argparse.Namespace) -> Iterator[Monitoring]:
     """Connect to the server, and to its system account if that is given."""
     with ExitStack() as stack:
-        own = stack.enter_context(connect(find_target(args)))
-        system = stack.enter_context(connect(find_system_target(args))) if args.system else None
-        yield Monitoring(own, system, tuple(args.monitor))
+        target, own = stack.enter_context(connect_to_first(find_targets(args)))
+        system = stack.enter_context(connect(find_system_target(args, target))) if args.system else None
+        yield Monitoring(own, system, tuple(args.monitor), target.route, target.command_start, target.label)
 
 
 def run(args: argparse.Namespace) -> int:
     """Run the command and return its exit code."""
+    form, began = args.format or ("json" if args.json else "text"), time.monotonic()
+    outcome: Report | TargetError | QuestionError
     try:
+        if args.json and form != "json":
+            raise QuestionError("Pass either --json or --format.")  # noqa: TRY301 - reported like the other errors
         if args.web is not None:
             _serve_page(args)
             return 0
-        report = _examine_server(args)
+        outcome = _examine_server(args, is_interactive=form in ("text", "json"))
     except (TargetError, QuestionError) as error:
-        if args.json:
-            sys.stdout.write(json.dumps({"status": "unknown", "reasons": [], "unseen": [str(error)]}) + "\n")
+        outcome = error
         sys.stderr.write(f"refjs explain: {escape_control_chars(str(error))}\n")
+    if form in ("nagios", "prometheus"):
+        write = check_formats.format_for_nagios if form == "nagios" else check_formats.format_for_prometheus
+        text, exit_code = write(outcome, time.monotonic() - began)
+        sys.stdout.write(text)
+        return exit_code
+    if not isinstance(outcome, Report):
+        if form == "json":
+            sys.stdout.write(json.dumps({"status": "unknown", "reasons": [], "unseen": [str(outcome)]}) + "\n")
         return UNKNOWN
-    shown = json.dumps(report.to_json(), indent=2) if args.json else escape_control_chars(str(report), multiline=True)
-    sys.stdout.write(shown + "\n")
-    return report.exit_code
+    text = (
+        json.dumps(outcome.to_json(), indent=2)
+        if form == "json"
+        else escape_control_chars(str(outcome), multiline=True)
+    )
+    sys.stdout.write(text + "\n")
+    return outcome.exit_code
+
+
+def report_wrong_usage(words: list[str], problem: str) -> int | None:
+    """Report an invalid command line as a Nagios plugin does if that format is wanted, and return its exit code."""
+    if "--format=nagios" not in words and ("--format", "nagios") not in pairwise(words):
+        return None
+    text, exit_code = check_formats.format_for_nagios(QuestionError(problem), 0)
+    sys.stdout.write(text)
+    return exit_code
 
 
 def _serve_page(args: argparse.Namespace) -> None:
-    if args.watch or args.json:
-        raise QuestionError("--web cannot be combined with --watch or --json.")
+    if args.watch or args.json or args.format:
+        raise QuestionError("--web cannot be combined with --watch, --json or --format.")
     question = _build_and_check_question(args)
     try:
         from refjs.explain.live import page_source, web  # noqa: PLC0415 - only the page needs the server's dependencies
     except ModuleNotFoundError as error:
-        raise TargetError(missing_extra_message("--web", "server", error.name or "")) from None
+        raise TargetError(missing_extra_message("--web", "explain", error.name or "")) from None
     source = page_source.PageSource(lambda: open_server_connections(args), shows_payloads=args.payloads)
     with closing(source), suppress(KeyboardInterrupt):
         web.serve_page(source, args.web, question)
@@ -178,7 +221,7 @@ def _build_and_check_question(args: argparse.Namespace) -> Question:
     return question
 
 
-def _examine_server(args: argparse.Namespace) -> Report:
+def _examine_server(args: argparse.Namespace, *, is_interactive: bool) -> Report:
     if args.payloads:
         raise QuestionError("--payloads needs --web.")
     question = _build_and_check_question(args)
@@ -186,10 +229,21 @@ def _examine_server(args: argparse.Namespace) -> Report:
     def announce() -> None:
         sys.stderr.write(f"Listening for {describe_duration(args.watch)}. Press Ctrl-C to get the answer sooner.\n")
 
-    with open_server_connections(args) as sources:
+    with open_server_connections(args) as sources, ExitStack() as stack:
         if args.watch is None:
-            return answer_or_list_problems(LiveFacts(sources, consumer=args.consumer), question)
-        return answer_or_list_problems(
-            listen_and_collect_facts(sources, question, args.watch, announce, only_advisories=args.only_advisories),
-            question,
-        )
+            facts = LiveFacts(sources, consumer=args.consumer)
+        else:
+            facts = listen_and_collect_facts(
+                sources, question, args.watch, announce, only_advisories=args.only_advisories
+            )
+        if is_interactive:
+            facts.observer = _show_progress(stack.enter_context(Progress("Examining", unit="streams")))
+        return answer_or_list_problems(facts, question)
+
+
+def _show_progress(progress: Progress) -> Observer:
+    def name_silent_servers(finding: Decision) -> None:
+        with progress.paused():  # The rest is slow, because each request for a lost consumer must time out.
+            sys.stderr.write(f"{escape_control_chars(finding.text)} Looking for the effects.\n")
+
+    return Observer(lambda done, total: progress.update(completed=done, total=total), name_silent_servers)

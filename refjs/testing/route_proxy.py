@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import socket
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -118,7 +119,7 @@ class RouteProxy:
     """Forwards route connections in a thread of its own. ``ports`` maps server names to route ports.
 
     The proxy holds back all traffic to and from a server in the set ``isolated`` until the partition is healed, as if a
-    cable had been unplugged temporarily.
+    cable had been unplugged temporarily. ``delays`` holds the seconds by which a server's traffic is delayed.
     """
 
     def __init__(self, ports: dict[str, int]) -> None:
@@ -127,7 +128,8 @@ class RouteProxy:
             self._relay.start_forwarding_to(server, port)
         self.ports = self._relay.ports
         self.isolated: frozenset[str] = frozenset()
-        self._queues: dict[tuple[str, str], deque[Deliver]] = {}
+        self.delays: dict[str, float] = {}
+        self._queues: dict[tuple[str, str], deque[tuple[float, Deliver]]] = {}
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run_relay_loop, daemon=True)
 
@@ -141,12 +143,13 @@ class RouteProxy:
 
     def _create_queued_link(self, source: str, target: str) -> Carry:
         queue = self._queues.setdefault((source, target), deque())
-        return lambda deliver, _size: queue.append(deliver)
+        return lambda deliver, _size: queue.append((time.monotonic(), deliver))
 
     def _run_relay_loop(self) -> None:
         while not self._stopping.is_set():
             self._relay.poller.handle_ready_sockets(_POLL_SECONDS)
             for ends, queue in self._queues.items():
-                while queue and self.isolated.isdisjoint(ends):
-                    queue.popleft()()
+                due = time.monotonic() - max(self.delays.get(each, 0) for each in ends)
+                while queue and queue[0][0] <= due and self.isolated.isdisjoint(ends):
+                    queue.popleft()[1]()
         self._relay.poller.close()

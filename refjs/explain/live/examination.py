@@ -5,21 +5,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from refjs.core.types.units import Nanos
 from refjs.explain.live.listener import Listener
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.monitoring import Monitoring
+from refjs.explain.rules.about_origins import find_domain
 from refjs.explain.rules.answer import Explanation, Question, answer_question, format_decision
+from refjs.explain.rules.effects import group_problems, group_reasons
 from refjs.explain.rules.facts import StreamFacts, UnseenError
-from refjs.explain.rules.phrases import format_count
+from refjs.explain.rules.phrases import backtick, format_count, join_first_few
 from refjs.explain.rules.problems import dedupe_and_add_fix_commands, find_problems
 
 STATUSES: Final = ("ok", "warning", "critical", "unknown")
 """The status for each exit code, as monitoring checks define them."""
 UNKNOWN: Final = 3
 _SHOWN_PER_CAUSE: Final = 5
+_NO_ANSWER: Final = ("nothing_unusual", "other_domain")
 
 
 class Report(NamedTuple):
@@ -30,18 +34,32 @@ class Report(NamedTuple):
     exit_code: int
     scope: str
     """What was examined, if no question was asked."""
+    server: str = ""
+    """The server and the account that were examined."""
+    unexamined: tuple[str, ...] = ()
+    """What an examination with these flags does not look at, each with the way to look at it."""
+    streams: int = 0
+    consumers: int = 0
 
     def to_json(self) -> dict[str, object]:
         """Return the report as a JSON object."""
-        return {"status": STATUSES[self.exit_code], **self.answer.to_json(), "unseen": self.unseen}
+        limits = {"unseen": self.unseen, "examined": self.server, "not_examined": list(self.unexamined)}
+        return {"status": STATUSES[self.exit_code], **self.answer.to_json(), **limits}
 
     def __str__(self) -> str:
+        lines = self._format_problems() if self.scope else self._format_answer()
+        lines += ["", *self.unseen, f"Examined: {self.server}."]
+        if self.exit_code in (0, UNKNOWN) and self.unexamined:
+            lines += ["Not examined:", *(f"  - {each}" for each in self.unexamined)]
+        return "\n".join(lines)
+
+    def _format_answer(self) -> list[str]:
+        return [str(self.answer) if self.answer.reasons else "UNKNOWN: the server could not be examined."]
+
+    def _format_problems(self) -> list[str]:
         reasons = self.answer.reasons
-        if not self.scope:
-            return "\n".join(
-                [str(self.answer) if reasons else "UNKNOWN: the server could not be examined.", *self.unseen]
-            )
         verdict = format_count(len(reasons), "problem") if reasons else "nothing is unusual"
+        verdict = "the examination is incomplete, and found no problem" if self.exit_code == UNKNOWN else verdict
         lines = [f"{STATUSES[self.exit_code].upper()}: {verdict} in {self.scope}."]
         counts = Counter[str]()
         for each in reasons:
@@ -56,7 +74,7 @@ class Report(NamedTuple):
             for cause, count in counts.items()
             if count > _SHOWN_PER_CAUSE
         ]
-        return "\n".join([*lines, *self.unseen])
+        return lines
 
 
 def listen_and_collect_facts(
@@ -79,6 +97,7 @@ def listen_and_collect_facts(
         monitoring.own.receive_until(duration, listener.has_reached_capture_limit)
     listener.unsubscribe_all()
     after = LiveFacts(monitoring, before.record, question.consumer)
+    after.earlier = before
     listener.add_final_findings(after)
     return after
 
@@ -96,23 +115,54 @@ def _select_streams(facts: LiveFacts, question: Question) -> list[StreamFacts] |
 
 def answer_or_list_problems(facts: LiveFacts, question: Question) -> Report:
     """Answer ``question``, or list the account's problems if it is empty. Raise ``QuestionError`` if it is invalid."""
-    scope, is_blind = "", False
+    scope, is_blind, streams, consumers = "", False, list[StreamFacts](), 0
     try:
         if question == Question():
-            streams, consumers = facts.list_streams(facts.account), 0
-            answer = Explanation(find_problems(facts), [], is_complete=False)
+            streams = facts.list_streams(facts.account)
+            answer = Explanation(group_problems(facts, find_problems(facts)), [], is_complete=False)
             for each in streams:
                 with suppress(UnseenError):
                     consumers += len(each.consumers)
             scope = f"{format_count(len(streams), 'stream')} and {format_count(consumers, 'consumer')}"
         else:
             answer = answer_question(facts, question)
+            answer = replace(answer, reasons=group_reasons(facts, answer.reasons))
     except UnseenError:
-        answer, is_blind = (
-            Explanation(dedupe_and_add_fix_commands(facts, facts.server_conditions()), [], is_complete=False),
-            True,
-        )
+        conditions = dedupe_and_add_fix_commands(facts, facts.server_conditions())
+        answer, is_blind = Explanation(group_problems(facts, conditions), [], is_complete=False), True
     worst = max((each.severity for each in answer.reasons), default=0)
+    is_unexplained = any(each.cause in _NO_ANSWER for each in answer.reasons[:1])
+    exit_code = int(worst) or (UNKNOWN if is_blind or is_unexplained or any(facts.unseen.values()) else 0)
+    unexamined = list_unexamined(facts, question, streams)
     return Report(
-        answer, list(facts.unseen), int(worst) or (UNKNOWN if is_blind or any(facts.unseen.values()) else 0), scope
+        answer, list(facts.unseen), exit_code, scope, describe_target(facts), unexamined, len(streams), consumers
     )
+
+
+def describe_target(facts: LiveFacts) -> str:
+    """Return the server, the account and the domain of an examination."""
+    name = facts.reader.info.get_string("server_name")
+    is_named = name and name != facts.reader.info.get_string("server_id")
+    parts = [facts.monitoring.label, f"server {backtick(name)}" if is_named else ""]
+    parts += [f"account {backtick(facts.account)}" if facts.account else ""]
+    if facts.domain or not facts.is_local:
+        parts += [f"domain {backtick(facts.domain)}" if facts.domain else f"API {backtick(facts.reader.settings.api)}"]
+    return ", ".join(filter(None, parts)) or "the server"
+
+
+def list_unexamined(facts: LiveFacts, question: Question, streams: list[StreamFacts]) -> tuple[str, ...]:
+    """Return what an examination has not looked at, each with the way to look at it."""
+    found = []
+    if facts.monitoring.system is None and not facts.monitoring.urls:
+        others = ", and servers that hold none of these streams" if facts.reader.is_clustered else ""
+        found.append(f"The servers' storage limits{others}. Add --system or --monitor.")
+    if facts.earlier is None:
+        found.append("Rejected publishes, late acks and deleted consumers. Add --watch 30s, and reproduce the problem.")
+    if question == Question():
+        found.append("Whether filters and subjects match the messages. Name a --consumer or a --subject.")
+    domains = {
+        find_domain(each.source.external.api) for view in streams for each in view.origins if each.source.external
+    }
+    named = f", such as {join_first_few(map(backtick, sorted(domains - {''})))}" if domains - {""} else ""
+    found.append(f"Other accounts, and other domains{named}. Use their login, or add --js-domain.")
+    return tuple(found)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import json
+from dataclasses import replace
+from functools import lru_cache
 from typing import Final, final
 
 from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG, read_consumer_config
@@ -75,5 +77,13 @@ class Fields:
 
     def as_consumer_config(self) -> ConsumerConfig | None:
         """Return the object as a consumer's configuration, or None if a known field has an unknown value."""
-        record = decode_leniently(json.dumps(self.raw).encode(), CONSUMER_CONFIG)
-        return None if isinstance(record, str) or not self else read_consumer_config(record)
+        # Decoding is slow, and the consumers of a large account differ mostly in their names.
+        names = {key: name for key in ("name", "durable_name") if (name := self.get_string(key))}
+        config = _decode_consumer_config(json.dumps(self.raw | dict.fromkeys(names, "C"))) if self else None
+        return config and replace(config, name=names.get("name", ""), durable_name=names.get("durable_name", ""))
+
+
+@lru_cache(256)
+def _decode_consumer_config(text: str) -> ConsumerConfig | None:
+    record = decode_leniently(text.encode(), CONSUMER_CONFIG)
+    return None if isinstance(record, str) else read_consumer_config(record)

@@ -4,29 +4,36 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from functools import cached_property
-from typing import Final, final
+from itertools import count
+from typing import Final, NamedTuple, final
 
-from refjs.core.types.config import ConsumerConfig, StreamConfig
+from refjs.core.subject.grammar import matches
+from refjs.core.types.config import ConsumerConfig, StreamConfig, StreamSource
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.explain.live import server_rules
+from refjs.explain.live.census import Census
 from refjs.explain.live.fields import Fields
-from refjs.explain.live.monitoring import Monitoring
-from refjs.explain.live.reader import CLIENT_NAME, NoRespondersError, NoResponseError, Read, RequestError
+from refjs.explain.live.monitoring import Monitoring, Reports
+from refjs.explain.live.reader import API, CLIENT_NAME, NoRespondersError, NoResponseError, Read, RequestError
+from refjs.explain.rules.about_origins import find_domain
+from refjs.explain.rules.about_repeats import count_lifetime_repeats
 from refjs.explain.rules.facts import (
+    ClientCounts,
     ConsumerFacts,
     Contents,
     Facts,
     MessageFacts,
     Origin,
+    OriginProbe,
     Replicas,
     StreamFacts,
     Subscription,
     UnseenError,
 )
-from refjs.explain.rules.phrases import backtick, printable
+from refjs.explain.rules.phrases import backtick, join_first_few, printable
 from refjs.explain.rules.record import Decision, Record
 from refjs.explain.rules.servers import explain_lost_quorum
 
@@ -42,25 +49,58 @@ _NOT_FOUND: Final = (10014, 10037, 10059)
 _UNAVAILABLE: Final = (10008, 10118, 10194)
 _NOT_ENABLED: Final = (10039, 10076)
 _FIRST_ELECTION: Final = 10 * SECOND
+_SAMPLE_INTERVAL: Final = 2 * SECOND
+_RECENT: Final = 60 * SECOND
+_RETRIED_MAX: Final = 8
+"""The number of unlisted streams that are requested again, to learn from a new leader which server is missing."""
+_METADATA: Final = "."
+"""The key of the metadata group among the Raft groups, which is not a valid name of a stream."""
+
+
+class Observer(NamedTuple):
+    """Receives news while an examination is under way."""
+
+    on_progress: Callable[[int, int], object] = lambda _done, _total: None
+    on_silent_servers: Callable[[Decision], object] = lambda _finding: None
 
 
 @final
 class LiveFacts(Facts):
     """One examination of the account of a login. ``record`` holds what a listener has heard.
 
-    ``consumer`` is read by name, if the login may not list consumers.
+    ``consumer`` is read by name, if the login may not list consumers. ``known_servers`` have answered before.
     """
 
     is_recorded = False
 
-    def __init__(self, monitoring: Monitoring, record: Record | None = None, consumer: str = "") -> None:
+    def __init__(
+        self,
+        monitoring: Monitoring,
+        record: Record | None = None,
+        consumer: str = "",
+        known_servers: Collection[str] = (),
+    ) -> None:
         self.record, self.consumer = record or Record(), consumer
-        self.reader, self._monitoring = monitoring.own, monitoring
+        self.reader, self.monitoring = monitoring.own, monitoring
+        self.command_start, self.observer = monitoring.command_start, Observer()
+        self.census = Census(self.reader, known_servers)
+        self._reports = Reports(monitoring, lambda: self.census.answered)
         self.max_payload = self.reader.info.get_integer("max_payload")
-        self.account = monitoring.read_account_name()
+        self._login = monitoring.read_login()
+        self.account = self._login.get_string("account")
+        api, own_domain = self.reader.settings.api, self.reader.info.get_string("domain")
+        self.is_local = api in (API, f"$JS.{own_domain}.API")
+        """Whether the JetStream API is that of the connection's own account and domain."""
+        self.domain = own_domain if self.is_local else find_domain(api)
+        self.earlier: LiveFacts | None = None
+        """An earlier examination, whose consumers serve as the first sample."""
+        self._prefetched: dict[tuple[Read, str], Fields | RequestError] = {}
+        self._probes: dict[tuple[str, str], OriginProbe] = {}
+        self._sampled, self._undecodable, self._metadata_peers = set[str](), set[str](), set[str]()
+        self._is_leaderless, self._sees_all_connections = False, True
         self.unseen: dict[str, bool] = {}
         """A sentence for each thing that could not be seen, and whether the verdict depends on it."""
-        self._streams: dict[str, StreamFacts | None] = {}
+        self._streams: dict[str, _LiveStream | None] = {}
         self._is_listed, self._bytes = False, 0
         self._sent, self._failures = Counter[Read](), Counter[Read]()
         self._clock_offset = time.time_ns() - self.reader.link.now()
@@ -76,10 +116,13 @@ class LiveFacts(Facts):
         self._sent[kind] += 1
         if kind is Read.MESSAGE and (self._sent[kind] > _MESSAGES_MAX or self._bytes > _BYTES_MAX):
             raise self.record_unavailable_fact("further messages", "one examination reads only a limited amount")
-        if self._failures[kind] >= _FAILURES_MAX:
+        response = self._prefetched.pop((kind, "".join(names)), None)
+        if response is None and self._failures[kind] >= _FAILURES_MAX:
             raise UnseenError
         try:
-            response = self.reader.request(kind, *names, **body)
+            if isinstance(response, RequestError):
+                raise response
+            response = self.reader.request(kind, *names, **body) if response is None else response
         except RequestError as error:
             self._failures[kind] += _TIMEOUT_WEIGHT if isinstance(error, NoResponseError) else 1
             raise self.record_unavailable_fact(what, error, is_essential=is_essential) from None
@@ -119,58 +162,189 @@ class LiveFacts(Facts):
 
     def list_streams(self, account: str) -> list[StreamFacts]:
         if not self._is_listed and not self.has_lost_jetstream():
-            for name, info in self.iter_paged_list_items("streams", Read.STREAMS):
-                with suppress(UnseenError):
-                    self._streams[name] = self._streams.get(name) or self._build_stream_facts_and_sync_clock(name, info)
+            if self._lacks_meta_leader():
+                self._add_streams({})
+                raise self.record_unavailable_fact("the streams", "there is no metadata leader", is_essential=True)
+            infos = dict(self.iter_paged_list_items("streams", Read.STREAMS))
+            self._add_streams({name: info for name, info in infos.items() if not self._streams.get(name)})
             self._is_listed = True
         return [each for name in sorted(self._streams) if (each := self._streams[name]) is not None]
 
     def stream(self, account: str, name: str) -> StreamFacts | None:
-        if name not in self._streams:
-            info = self.fetch_api_response("a stream", Read.STREAM, name)
-            self._streams[name] = (
-                self._build_stream_facts_and_sync_clock(name, Fields() if info["error"] else info) if info else None
-            )
-        return self._streams[name]
+        if name not in self._streams and not self._is_listed:
+            unseen = dict(self.unseen)
+            try:
+                info = self.fetch_api_response("a stream", Read.STREAM, name)
+            except UnseenError:
+                if not self.reader.is_clustered:
+                    raise
+                # Nobody answers for a stream whose server is down, but the list names it as missing.
+                self.list_streams(account)
+                self.unseen = unseen
+            else:
+                self._streams[name] = None
+                if info["error"]:
+                    with suppress(UnseenError):  # Other streams may show which server is down.
+                        self.list_streams(account)
+                if info and not self._streams[name]:
+                    self._add_streams({name: Fields() if info["error"] else info})
+        if name in self._undecodable:
+            raise UnseenError
+        return self._streams.get(name)
 
-    def _build_stream_facts_and_sync_clock(self, name: str, info: Fields) -> StreamFacts:
-        if info.get_timestamp("ts"):  # Ages must come from the server's clock, which may differ from ours.
-            self._clock_offset = info.get_timestamp("ts") - self.reader.link.now()
-        config = info["config"].as_stream_config() if info else StreamConfig(name=name)
-        if config is None:
-            raise self.record_unavailable_fact(
-                f"stream {backtick(name)}", "its configuration has an unknown value", is_essential=True
-            )
-        return _LiveStream(self, config, info)
+    def _add_streams(self, infos: dict[str, Fields]) -> None:
+        """Judge the servers of the streams, and then build the streams' facts, which depend on that verdict."""
+        for info in list(infos.values())[-1:]:
+            if info.get_timestamp("ts"):  # Ages must come from the server's clock, which may differ from ours.
+                self._clock_offset = info.get_timestamp("ts") - self.reader.link.now()
+
+        def read_again(names: Collection[str]) -> dict[str, Fields]:
+            fresh = self.reader.request_each(Read.STREAM, list(names))
+            found = {name: info for name, info in fresh.items() if isinstance(info, Fields) and info["config"]}
+            infos.update(found)
+            return found | (self._read_metadata_group(self._reports.read_varz()) if _METADATA in names else {})
+
+        was_known = bool(self.census.silent)
+        self.census.add_responders(each.get_string("server_name") for each in self.servers)
+        self.census.judge(infos | self._read_metadata_group(self.servers), read_again)
+        if (missing := [name for name, info in infos.items() if not info][:_RETRIED_MAX]) and not self.census.silent:
+            self.census.judge(self._await_new_leaders(missing, read_again), read_again)
+        if self.census.silent and not was_known and (finding := self.explain_silent_servers()):
+            self.observer.on_silent_servers(finding)
+        for name, info in infos.items():
+            if (config := info["config"].as_stream_config() if info else StreamConfig(name=name)) is None:
+                self._undecodable.add(name)
+                why = "its configuration has an unknown value"
+                self.record_unavailable_fact(f"stream {backtick(name)}", why, is_essential=True)
+            else:
+                self._streams[name] = _LiveStream(self, config, info)
+
+    def _await_new_leaders(
+        self, names: list[str], read_again: Callable[[Collection[str]], dict[str, Fields]]
+    ) -> dict[str, Fields]:
+        """Ask for streams until one of them answers, because their servers may be holding an election."""
+        usual = self.reader.settings
+        deadline, found = self.reader.link.now() + usual.timeout, dict[str, Fields]()
+        self.reader.settings = usual._replace(timeout=min(usual.timeout, SECOND))
+        try:
+            while self.reader.is_clustered and not found and (began := self.reader.link.now()) < deadline:
+                found = read_again(names)
+                self.reader.receive_until(0 if found else began + SECOND - self.reader.link.now())
+        finally:
+            self.reader.settings = usual
+        return found
+
+    def _read_metadata_group(self, reports: list[Fields]) -> dict[str, Fields]:
+        """Return the metadata group in the form of a stream's info. Only its leader knows the state of the others."""
+        groups = {each.get_string("server_name"): each["jetstream"]["meta"] for each in reports}
+        own = [group for name, group in groups.items() if group and group.get_string("leader") == name]
+        leaders = {group.get_string("leader") for group in groups.values()} - {""}
+        group = own[0].raw if own else {"replicas": [{"name": name} for name in sorted(leaders)]}
+        self._metadata_peers |= {each.get_string("name") for each in Fields(group).get_object_array("replicas")}
+        return {_METADATA: Fields({"cluster": group})} if leaders else {}
+
+    def sample_consumers(self, streams: list[StreamFacts]) -> None:
+        fresh = [
+            stream
+            for each in streams
+            if each.config.name not in self._sampled and (stream := self._streams.get(each.config.name)) is not None
+        ]
+        self._sampled.update(each.config.name for each in fresh)
+        self._prefetch_consumers([each for each in fresh if each.latest_consumers is None])
+        repeating = []
+        for stream in fresh:
+            with suppress(UnseenError):
+                before = self.earlier and self.earlier._streams.get(stream.config.name)  # noqa: SLF001 - of this class
+                consumers = stream.consumers.values()
+                _attach_earlier_samples(consumers, (before and before.latest_consumers) or [])
+                repeating += [stream] if any(map(_needs_second_sample, consumers)) else []
+        if repeating:
+            self.reader.receive_until(_SAMPLE_INTERVAL)
+            self._prefetch_consumers(repeating)
+        for stream in repeating:
+            with suppress(UnseenError):
+                later = stream.list_consumers()
+                _attach_earlier_samples(later, stream.consumers.values())
+                stream.consumers = {each.name: each for each in later}
+
+    def _prefetch_consumers(self, streams: list[_LiveStream]) -> None:
+        names, sent = [each.config.name for each in streams if each.may_have_consumers], count(1)
+        responses = self.reader.request_each(
+            Read.CONSUMERS, names, lambda: self.observer.on_progress(next(sent), len(names)), offset=0
+        )
+        self._prefetched |= {(Read.CONSUMERS, name): each for name, each in responses.items()}
+
+    def explain_silent_servers(self) -> Decision | None:
+        has_missing_stream = any(not each.is_readable for each in self._streams.values() if each)
+        return self.census.explain(is_something_missing=self.is_local and (has_missing_stream or self._is_leaderless))
+
+    def has_outage(self) -> bool:
+        """Return whether servers or streams have been found not to answer."""
+        return bool(
+            self.census.silent or self._is_leaderless or any(each and each.outage for each in self._streams.values())
+        )
+
+    def probe_origin(self, api: str, name: str) -> OriginProbe:
+        if self.is_local and not self._probes.keys() & {(api, name), (api, "")}:
+            try:
+                error = self.reader.request(Read.STREAM, name, api=api)["error"].get_integer("err_code")
+                self._probes[api, name] = OriginProbe.STREAM_MISSING if error in _NOT_FOUND else OriginProbe.UNKNOWN
+            except (NoResponseError, NoRespondersError):
+                self._probes[api, ""] = OriginProbe.DOMAIN_UNREACHABLE
+            except RequestError as error:
+                self._probes[api, ""] = OriginProbe.UNKNOWN
+                self.record_unavailable_fact("another domain", error)
+        return self._probes.get((api, name)) or self._probes.get((api, ""), OriginProbe.UNKNOWN)
+
+    def may_publish(self, subject: bytes) -> bool:
+        rule = self._login["permissions"]["publish"]
+        allowed, denied = ([each.encode() for each in rule.get_strings(name)] for name in ("allow", "deny"))
+        is_allowed = not allowed or any(matches(each, subject) for each in allowed)
+        return is_allowed and not any(matches(each, subject) for each in denied)
 
     @cached_property
     def servers(self) -> list[Fields]:
         """The ``varz`` report of each server, if a source for it was given."""
-        try:
-            return self._monitoring.read_varz_reports()
-        except RequestError as error:
-            self.record_unavailable_fact("the servers", error, is_essential=True)
-            return []
+        reports = self._reports.read_varz()
+        for error in self._reports.errors.values():
+            self.record_unavailable_fact("a server" if reports else "the servers", error, is_essential=True)
+        return reports
 
     @cached_property
     def connections(self) -> list[Fields]:
         """The ``connz`` entries of the account's other open connections."""
         return self._read_connections(closed=False)
 
+    @cached_property
+    def _closed_connections(self) -> list[Fields]:
+        return self._read_connections(closed=True)
+
     def _read_connections(self, *, closed: bool) -> list[Fields]:
         try:
-            reports = self._monitoring.read_connz_reports(self.account, closed=closed)
+            found, is_complete = self._reports.read_connections(self.account, closed=closed)
         except RequestError as error:
+            found, is_complete = [], False
             self.record_unavailable_fact("the connections", error)
-            return []
-        if not closed and any(each.get_integer("total") > each.get_integer("limit") > 0 for each in reports):
-            self.record_unavailable_fact("all connections", "only the first page of each server is read")
-        return [
-            each
-            for report in reports
-            for each in report.get_object_array("connections")
-            if each.get_string("name") != CLIENT_NAME
-        ]
+        else:
+            if not is_complete and not closed:
+                self.record_unavailable_fact("all connections", "a server did not report all of them")
+        self._sees_all_connections &= is_complete or closed
+        return [each for each in found if each.get_string("name") != CLIENT_NAME]
+
+    def can_see_all_subscriptions(self) -> bool:
+        self.list_subscriptions()
+        return self.is_local and self._sees_all_connections
+
+    def count_clients_at(self, time: Nanos) -> ClientCounts | None:
+        if not self.can_see_all_subscriptions():
+            return None
+        still_open = sum(
+            each.get_timestamp("start") <= time and each.get_integer("subscriptions") > 0 for each in self.connections
+        )
+        closed = sum(
+            each.get_timestamp("start") <= time <= each.get_timestamp("stop") for each in self._closed_connections
+        )
+        return ClientCounts(still_open, closed)
 
     @cached_property
     def _subscriptions(self) -> list[Subscription]:
@@ -180,6 +354,7 @@ class LiveFacts(Facts):
                 server_rules.label_client(client),
                 each.get_string("subject").encode(),
                 each.get_string("qgroup").encode(),
+                client.get_string("kind") == "Leafnode",
             )
             for client in self.connections
             for each in client.get_object_array("subscriptions_list_detail")
@@ -191,7 +366,7 @@ class LiveFacts(Facts):
     @cached_property
     def _find_account_problems(self) -> list[Decision]:
         try:
-            info = self.reader.request(Read.ACCOUNT)
+            info = self._read_account_info()
         except NoRespondersError as error:
             # An account that imports only part of another account's API has no responders here either.
             return (
@@ -201,18 +376,48 @@ class LiveFacts(Facts):
             )
         except RequestError as error:
             self.record_unavailable_fact("the account's limits", error)
-            return []
+            self._is_leaderless = isinstance(error, NoResponseError) and self.is_local and self.census.is_alone()
+            return (
+                [server_rules.explain_missing_meta_leader().mark_as_inferred(f"{error}.")]
+                if self._is_leaderless
+                else []
+            )
+        self._is_leaderless = info["error"].get_integer("err_code") == server_rules.NO_META_LEADER
         if info["error"].get_integer("err_code") in _NOT_ENABLED:
             return [server_rules.explain_missing_jetstream(printable(info["error"].get_string("description")))]
         return server_rules.find_account_problems(info)
 
+    def _read_account_info(self) -> Fields:
+        """Return the account's info. Wait for the election of a metadata leader, unless no other server answers."""
+        deadline = self.reader.link.now() + self.reader.settings.timeout * 3 // 2
+        while True:
+            try:
+                info = self.reader.request(Read.ACCOUNT)
+                if info["error"].get_integer("err_code") != server_rules.NO_META_LEADER or self._is_wait_over(deadline):
+                    return info
+                self.reader.receive_until(SECOND // 2)
+            except NoResponseError:
+                if self._is_wait_over(deadline):
+                    raise
+
+    def _is_wait_over(self, deadline: Nanos) -> bool:
+        return not self.reader.is_clustered or self.reader.link.now() > deadline or self.census.is_alone()
+
+    def _lacks_meta_leader(self) -> bool:
+        return any(each.cause == "no_meta_leader" for each in self._find_account_problems)
+
     @cached_property
     def _find_server_problems(self) -> list[Decision]:
         found = [each for server in self.servers for each in server_rules.find_varz_problems(server)]
-        return found + server_rules.explain_closed_connections(self._read_connections(closed=True), self.now())
+        return found + server_rules.explain_closed_connections(self._closed_connections, self.now())
 
     def server_conditions(self) -> list[Decision]:
-        return self._find_account_problems + self._find_server_problems
+        found = self._find_account_problems + self._find_server_problems
+        if absent := tuple(sorted(self._metadata_peers & (self.census.silent.keys() | self.census.offline))):
+            said = f"The metadata group cannot reach {join_first_few(map(backtick, absent))}."
+            change = "Restore the server before another one fails."
+            found.append(Decision("replica_offline", said, "CLU-INF-001", change, servers=absent))
+        return found
 
     def has_lost_jetstream(self) -> bool:
         return any(each.cause == "no_jetstream" for each in self._find_account_problems)
@@ -223,17 +428,15 @@ class _LiveStream(StreamFacts):
     def __init__(self, facts: LiveFacts, config: StreamConfig, info: Fields) -> None:
         self._facts, self._state = facts, info["state"]
         self._messages: dict[str, MessageFacts | None] = {}
-        state, replicas = self._state, _parse_replicas(info["cluster"])
+        self._is_unlistable = False
+        self.latest_consumers: list[ConsumerFacts] | None = None
+        state, replicas = self._state, facts.census.describe_replicas(config.name, info["cluster"])
         messages, size, first, last = map(state.get_integer, ("messages", "bytes", "first_seq", "last_seq"))
         contents = Contents(
             messages, size, first, last, state.get_timestamp("first_ts"), state.get_timestamp("last_ts")
         )
-        reports = {each.get_string("name"): each for each in (info["mirror"], *info.get_object_array("sources"))}
-        origins = [
-            Origin(source, report["error"].get_string("description"), report.get_integer("active") < 0)
-            for source in (config.mirror, *config.sources)
-            if source is not None and (report := reports.get(source.name, Fields())) is not None
-        ]
+        reports = [info["mirror"], *info.get_object_array("sources")]
+        origins = [_build_origin(source, reports) for source in (config.mirror, *config.sources) if source is not None]
         # If all of a stream's servers are offline, the metadata leader answers with an empty state.
         is_readable = bool(info) and not 0 < config.num_replicas <= len(replicas.offline)
         outage = _explain_outage(config, replicas, is_readable=is_readable)
@@ -241,17 +444,22 @@ class _LiveStream(StreamFacts):
             facts.account, config, info.get_timestamp("created"), contents, origins, replicas, outage, is_readable
         )
 
+    @property
+    def may_have_consumers(self) -> bool:
+        # In a cluster, an older server counts only the consumers that it holds itself.
+        return not self.outage and bool(self._state.get_integer("consumer_count") or len(self.replicas.peers) > 1)
+
     def list_consumers(self) -> list[ConsumerFacts]:
         facts, stream = self._facts, self.config.name
-        if self.outage:  # Each request would only time out.
+        if self.outage or self._is_unlistable:  # Each request would only fail.
             raise UnseenError
-        # In a cluster, an older server counts only the consumers that it holds itself.
-        if not self._state.get_integer("consumer_count") and len(self.replicas.peers) <= 1:
+        if not self.may_have_consumers:
             return []
         try:
             infos = dict(facts.iter_paged_list_items("consumers", Read.CONSUMERS, stream))
         except UnseenError:
             if not facts.consumer:
+                self._is_unlistable = True
                 raise
             info = facts.fetch_api_response("a consumer", Read.CONSUMER, stream, facts.consumer)
             infos = {facts.consumer: info} if info else {}
@@ -263,6 +471,7 @@ class _LiveStream(StreamFacts):
                 )
             else:
                 found.append(_build_consumer_facts(name, config, info, facts.now()))
+        self.latest_consumers = found
         return found
 
     @cached_property
@@ -303,14 +512,27 @@ class _LiveStream(StreamFacts):
         return self._messages.get(key)
 
 
-def _parse_replicas(cluster: Fields) -> Replicas:
-    if not cluster.get_string("name"):
-        return Replicas()
-    followers, leader = cluster.get_object_array("replicas"), cluster.get_string("leader")
-    peers = sorted({leader, *(each.get_string("name") for each in followers)} - {""})
-    return Replicas(
-        tuple(peers), tuple(each.get_string("name") for each in followers if each.get_integer("offline")), leader
-    )
+def _build_origin(source: StreamSource, reports: list[Fields]) -> Origin:
+    """Find the report of a source. Streams in several domains can have the same name."""
+    api = source.external.api if source.external else ""
+    own = [
+        each for each in reports if (each.get_string("name"), each["external"].get_string("api")) == (source.name, api)
+    ]
+    exact = [each for each in own if each.get_string("filter_subject") == source.filter_subject]
+    report = (exact or own or [Fields()])[0]
+    active = report.get_integer("active")
+    return Origin(source, report["error"].get_string("description"), active < 0, max(active, 0))
+
+
+def _needs_second_sample(consumer: ConsumerFacts) -> bool:
+    is_recent = consumer.seen_at - consumer.delivered_at < _RECENT
+    return consumer.earlier is None and is_recent and bool(consumer.ack_wait and count_lifetime_repeats(consumer))
+
+
+def _attach_earlier_samples(consumers: Iterable[ConsumerFacts], samples: Iterable[ConsumerFacts]) -> None:
+    earlier = {(each.name, each.created, each.ack_wait): each for each in samples}
+    for each in consumers:
+        each.earlier = earlier.get((each.name, each.created, each.ack_wait))
 
 
 def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bool) -> list[Decision]:
@@ -318,7 +540,7 @@ def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bo
     if not is_readable:
         said = f"Stream {name} is unavailable: its servers are down, or it has no leader."
         change = "Restore the servers. A stream needs three replicas to survive the failure of a server."
-        return [Decision("replicas_down", said, "CLU-RD-004", change)]
+        return [Decision("replicas_down", said, "CLU-RD-004", change, servers=replicas.offline)]
     if not replicas.peers:
         return []
     peers = list(replicas.peers)

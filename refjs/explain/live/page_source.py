@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Final, final
 
@@ -13,17 +14,21 @@ from refjs.control.fields import ControlError, Json
 from refjs.control.operations import OPERATIONS
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND
-from refjs.explain.live.examination import answer_or_list_problems
+from refjs.explain.live.census import Census
+from refjs.explain.live.examination import answer_or_list_problems, describe_target, list_unexamined
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.server_rules import label_client
 from refjs.explain.rules.answer import Question, QuestionError
 from refjs.explain.rules.overview import LISTED_MAX, Overview, Selection
+from refjs.explain.rules.record import Decision
 
 _INTERVAL_SECONDS: Final = 5
 """The shortest time between two examinations, or between two attempts to connect."""
 _COST_FACTOR: Final = 5
-"""An examination is reused for this many times the time that was spent on it."""
+"""An examination is reused for this many times the time that was spent on it. An outage ends the reuse."""
+_ROLL_CALL_SECONDS: Final = 2
+"""The time between two checks that the servers of a cluster still answer. A check is one small request."""
 
 
 @final
@@ -43,6 +48,9 @@ class PageSource:
         self._latest: _Examination | None = None
         self._failure = ""
         self._started_at, self._cost = float("-inf"), 0.0
+        self._called_at = float("-inf")
+        self._servers: set[str] = set()
+        """The servers that have answered since the page was started."""
 
     def close(self) -> None:
         """Close the connection."""
@@ -62,11 +70,14 @@ class PageSource:
         fields = {each.name: value for each in OPERATIONS[name].fields if (value := each.parse_from_request(request))}
         began = self._clock()
         try:
-            if began - self._started_at >= self._refresh_interval:
+            if not self._notice_silent_servers(began) and began - self._started_at >= self._refresh_interval:
                 self._started_at, self._cost = began, 0.0
                 self._sources = self._sources or self._stack.enter_context(self._open_sources())
                 self._sources.own.flush()  # On a dead connection, each request would time out separately.
-                self._latest = _Examination(LiveFacts(self._sources), shows_payloads=self._shows_payloads)
+                if self._latest is not None:
+                    self._latest.facts.census.close()
+                facts = LiveFacts(self._sources, known_servers=self._servers)
+                self._latest = _Examination(facts, shows_payloads=self._shows_payloads)
             if self._latest is not None:
                 reply = self._latest.get_or_build_reply(name, fields)
                 self._cost += self._clock() - began
@@ -75,8 +86,26 @@ class PageSource:
             self._on_connection_lost(error)
         raise ControlError(self._failure, HTTPStatus.SERVICE_UNAVAILABLE)
 
+    def _notice_silent_servers(self, now: float) -> bool:
+        """Return whether a server has just fallen silent. That is shown at once, since an examination is then slow."""
+        if self._sources is None or self._latest is None or not self._sources.own.is_clustered:
+            return False
+        if now - self._called_at < _ROLL_CALL_SECONDS:
+            return False
+        answered = self._latest.facts.census.answered
+        self._servers |= answered
+        census = Census(self._sources.own, answered)
+        is_news = self._latest.warning is None and census.call_known_servers()
+        census.close()
+        self._called_at = self._clock()
+        if is_news and (finding := census.explain(is_something_missing=False)):
+            self._latest.warning, self._started_at = replace(finding, at=self._latest.facts.now()), float("-inf")
+        return is_news
+
     @property
     def _refresh_interval(self) -> float:
+        if self._latest is not None and self._latest.facts.has_outage():
+            return _INTERVAL_SECONDS  # The time was spent on waiting, which is no work for the servers.
         return max(_INTERVAL_SECONDS, _COST_FACTOR * self._cost)
 
     def _on_connection_lost(self, error: TargetError) -> None:
@@ -88,7 +117,9 @@ class PageSource:
 @final
 class _Examination:
     def __init__(self, facts: LiveFacts, *, shows_payloads: bool) -> None:
-        self._facts, self._overview = facts, Overview(facts, shows_payloads)
+        self.facts, self._overview = facts, Overview(facts, shows_payloads)
+        self.warning: Decision | None = None
+        """Names the servers that have fallen silent since this examination."""
         self._began = facts.reader.link.now()
         self._replies: dict[str, Json] = {}
         """The facts do not remember a failed request, so every poll would otherwise send it again."""
@@ -98,18 +129,21 @@ class _Examination:
             self._replies[key] = (
                 self._describe_server(fields) if name == "overview" else self._answer_explain_request(fields)
             )
-        return self._replies[key] | {"unseen": list(self._facts.unseen), "partial": any(self._facts.unseen.values())}
+        reply = self._replies[key] | {"unseen": list(self.facts.unseen), "partial": any(self.facts.unseen.values())}
+        return _add_warning(reply, self.warning) if self.warning and name == "overview" else reply
 
     def _answer_explain_request(self, fields: Json) -> Json:
         try:
-            return answer_or_list_problems(self._facts, Question(**fields)).to_json()
+            return answer_or_list_problems(self.facts, Question(**fields)).to_json()
         except QuestionError as error:
             return ControlError(str(error)).reply()
 
     def _describe_server(self, fields: Json) -> Json:
-        facts = self._facts
+        facts = self.facts
         return self._overview.to_json(Selection(**fields)) | {
             "now": format_time(facts.now() - (facts.reader.link.now() - self._began)),
+            "examined": describe_target(facts),
+            "not_examined": list_unexamined(facts, Question(), []),
             "members": _list_known_servers(facts),
             "connections": [
                 {
@@ -122,15 +156,23 @@ class _Examination:
         }
 
 
+def _add_warning(overview: Json, warning: Decision) -> Json:
+    """Put a finding about silent servers in front of the problems of an overview."""
+    shifted = [
+        each | {"effect_of": each["effect_of"] + 1} if "effect_of" in each else each for each in overview["problems"]
+    ]
+    members = [each | {"state": "offline"} if each["name"] in warning.servers else each for each in overview["members"]]
+    return overview | {
+        "problems": [warning.to_json(), *shifted],
+        "problem_count": overview["problem_count"] + 1,
+        "members": members,
+    }
+
+
 def _list_known_servers(facts: LiveFacts) -> list[Json]:
     """Return the servers that the connection and the monitoring reports name, as the operation ``status`` does."""
-    groups = [each["jetstream"]["meta"] for each in facts.servers]
-    leaders = {each.get_string("leader") for each in groups}
-    states = dict.fromkeys(leaders, "up")
-    for group in groups:
-        states |= {
-            each.get_string("name"): "offline" if each.get_integer("offline") else "up"
-            for each in group.get_object_array("replicas")
-        }
-    states |= {each.get_string("server_name"): "up" for each in (facts.reader.info, *facts.servers)}
+    leaders = {each["jetstream"]["meta"].get_string("leader") for each in facts.servers}
+    census, outage = facts.census, facts.explain_silent_servers()
+    states = dict.fromkeys([facts.reader.info.get_string("server_name"), *census.members, *census.answered], "up")
+    states |= dict.fromkeys([*census.offline, *(outage.servers if outage else ())], "offline")
     return [{"name": name, "state": state, "leader": name in leaders} for name, state in states.items() if name]

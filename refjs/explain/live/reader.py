@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple, final
 
@@ -21,6 +22,14 @@ API: Final = "$JS.API"
 _TOKEN: Final = re.compile(r"[^\s.*>\x00-\x1f\x7f]{1,255}")
 _STRAGGLERS: Final = SECOND // 4
 """The time to wait for the responses of further servers."""
+_KNOWN_STRAGGLERS: Final = 2 * SECOND
+"""The time to wait for the response of a server that has answered before."""
+_RESEND: Final = SECOND
+"""A cluster drops a request while it elects a leader, so a single request is repeated at this interval."""
+_WINDOW: Final = 32
+_WINDOW_WAIT: Final = SECOND // 4
+"""A request waits for the response to the request ``_WINDOW`` places before it, until that one is this old."""
+_BURSTS_PER_SECOND: Final = 20
 
 
 class Read(StrEnum):
@@ -44,7 +53,7 @@ class Settings(NamedTuple):
     api: str = API
     events: str = "$JS.EVENT"
     inbox: str = "_INBOX"
-    rate: int = 100
+    rate: int = 2_000
     timeout: Nanos = 5 * SECOND
 
 
@@ -58,6 +67,36 @@ class NoResponseError(RequestError):
 
 class NoRespondersError(RequestError):
     """Nothing subscribes to the subject of a request."""
+
+
+class DeniedError(RequestError):
+    """The login may not publish to the subject of a request."""
+
+
+class UnreachableError(TargetError):
+    """The server is down or does not answer, as opposed to refusing the login."""
+
+
+@final
+@dataclass
+class Call:
+    """A request that has been sent, with the responses that have arrived."""
+
+    subject: str
+    shown: str
+    payload: bytes
+    reply: bytes
+    sent_at: Nanos = 0
+    responses: list[bytes] = field(default_factory=list)
+    is_denied: bool = False
+
+    def is_answered(self) -> bool:
+        """Return whether there is a response or a refusal."""
+        return bool(self.responses) or self.is_denied
+
+    def list_responders(self) -> set[str]:
+        """Return the names of the servers that have answered a monitoring request."""
+        return {Fields.from_json(each)["server"].get_string("name") for each in self.responses} - {""}
 
 
 def is_single_literal_token(name: str) -> bool:
@@ -77,11 +116,12 @@ class Reader:
         self._conn, self._parser = conn, wire.ClientParser()
         self._inbox = f"{settings.inbox}.{secrets.token_hex(11)}"
         self._handlers: dict[bytes, Callable[[wire.MsgReceived], None]] = {}
-        self._responses: list[wire.MsgReceived] = []
-        self._count = self._next_request_at = self._pings = 0
-        self._error, self._reply = "", b""
+        self._calls: dict[bytes, Call] = {}
+        self._count = self._pings = 0
+        self._error = ""
+        self._next_request_at = link.now() - SECOND
         if not self.receive_until(settings.timeout, lambda: bool(self.info)):
-            raise TargetError("The server sent no INFO. Check the port, or try --tlsfirst.")
+            raise UnreachableError("The server sent no INFO. Check the port, or try --tlsfirst.")
         if self.info.get_integer("tls_required") and not link.encrypted:
             raise TargetError("The server requires TLS. Use a tls:// URL, and --tlsca for a private authority.")
         options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "name": CLIENT_NAME}
@@ -93,32 +133,89 @@ class Reader:
                 f"The login may not subscribe to {backtick(settings.inbox + '.>')}. Pass a permitted --inbox-prefix."
             )
 
-    def request(self, kind: Read, *names: str, **body: object) -> Fields:
-        """Send a request and return its response. Raise ``RequestError`` if there is none."""
-        if not all(map(is_single_literal_token, names)):
-            raise RequestError("the name is not valid")
-        prefix = [] if kind.startswith("$") else [self.settings.api]
-        shown = backtick(".".join([*prefix, kind, *["*" for _ in names]]))
-        self.receive_until(self._next_request_at - self.link.now())
-        self._next_request_at = self.link.now() + SECOND // self.settings.rate
-        self._count += 1
-        self._responses, self._error, self._reply = [], "", f"{self._inbox}.{self._count}".encode()
-        subject = ".".join([*prefix, kind, *names]).encode(errors="replace")
-        self.link.send(self._conn, wire.pub(subject, json.dumps(body).encode() if body else b"", self._reply))
-        if not self.receive_until(self.settings.timeout, lambda: bool(self._responses) or "for Publish" in self._error):
-            raise NoResponseError(f"{shown} got no response within {describe_duration(self.settings.timeout)}")
-        if not self._responses:
-            raise RequestError(f"the login may not publish to {shown}")
-        if not self._responses[0].payload:
-            raise NoRespondersError(f"{shown} has no responders")
-        return Fields.from_json(self._responses[0].payload)
+    @property
+    def is_clustered(self) -> bool:
+        """Whether the server belongs to a cluster."""
+        return bool(self.info.get_string("cluster"))
 
-    def request_from_all_servers(self, kind: Read, **body: object) -> list[Fields]:
-        """Send a request that every server answers, and return the responses."""
-        self.request(kind, **body)
-        if self.info.get_string("cluster"):
-            self.receive_until(_STRAGGLERS)
-        return [Fields.from_json(each.payload) for each in self._responses]
+    def request(self, kind: Read, *names: str, api: str = "", **body: object) -> Fields:
+        """Send a request and return its response. Raise ``RequestError`` if there is none."""
+        call = self.start_call(kind, *names, api=api, **body)
+        deadline = call.sent_at + self.settings.timeout
+        while self.is_clustered and not kind.startswith("$") and self.link.now() + _RESEND < deadline:
+            if self.receive_until(max(_RESEND, self.settings.timeout // 10), call.is_answered):
+                break
+            self._send_paced(call)
+        return self._finish_call(call, deadline)
+
+    def request_each(
+        self, kind: Read, targets: Sequence[str], on_sent: Callable[[], object] = lambda: None, **body: object
+    ) -> dict[str, Fields | RequestError]:
+        """Send one request for each valid name in ``targets``, with several in flight. Stop at a missing permission."""
+        calls: list[tuple[str, Call]] = []
+        for name in filter(is_single_literal_token, targets):
+            if len(calls) >= _WINDOW:
+                oldest = calls[-_WINDOW][1]
+                self.receive_until(oldest.sent_at + _WINDOW_WAIT - self.link.now(), oldest.is_answered)
+                if oldest.is_denied:
+                    break
+            calls.append((name, self.start_call(kind, name, api="", **body)))
+            on_sent()
+        results: dict[str, Fields | RequestError] = {}
+        for _, call in calls:  # All waiting comes first, so that the time for parsing does not count as a timeout.
+            self.receive_until(call.sent_at + self.settings.timeout - self.link.now(), call.is_answered)
+        for name, call in calls:
+            try:
+                results[name] = self._finish_call(call, 0)
+            except RequestError as error:
+                results[name] = error
+        return results
+
+    def request_from_all_servers(self, kind: Read, expected: Collection[str], **body: object) -> list[Fields]:
+        """Send a request that every server answers, and return the responses. Wait longer for ``expected`` servers."""
+        call = self.start_call(kind, api="", **body)
+        self.receive_until(self.settings.timeout, call.is_answered)
+        if call.list_responders():
+            self.receive_until(_KNOWN_STRAGGLERS, lambda: call.list_responders().issuperset(expected))
+            self.receive_until(_STRAGGLERS if self.is_clustered and len(expected) <= 1 else 0)
+        self._finish_call(call, 0)
+        return [Fields.from_json(each) for each in call.responses]
+
+    def start_call(self, kind: Read, *names: str, api: str, **body: object) -> Call:
+        """Send a request, whose responses are collected until ``end_call``. ``api`` replaces the usual prefix."""
+        if not all(map(is_single_literal_token, [*names, *filter(None, api.split("."))])):
+            raise RequestError("the name is not valid")
+        prefix = [] if kind.startswith("$") else [api or self.settings.api]
+        shown = backtick(".".join([*prefix, kind, *["*" for _ in names]]))
+        self._count += 1
+        reply, payload = f"{self._inbox}.{self._count}".encode(), json.dumps(body).encode() if body else b""
+        call = self._calls[reply] = Call(".".join([*prefix, kind, *names]), shown, payload, reply)
+        self._send_paced(call)
+        call.sent_at = self.link.now()
+        return call
+
+    def end_call(self, call: Call) -> None:
+        """Ignore further responses to a request."""
+        self._calls.pop(call.reply, None)
+
+    def _send_paced(self, call: Call) -> None:
+        self.receive_until(self._next_request_at - self.link.now())
+        # A timer cannot wait for less than a millisecond, so a high rate is kept in short bursts.
+        step = SECOND // self.settings.rate
+        credit = step * (self.settings.rate // _BURSTS_PER_SECOND)
+        self._next_request_at = max(self._next_request_at, self.link.now() - credit) + step
+        self.link.send(self._conn, wire.pub(call.subject.encode(errors="replace"), call.payload, call.reply))
+
+    def _finish_call(self, call: Call, deadline: Nanos) -> Fields:
+        self.receive_until(deadline - self.link.now(), call.is_answered)
+        self.end_call(call)
+        if call.is_denied:
+            raise DeniedError(f"the login may not publish to {call.shown}")
+        if not call.responses:
+            raise NoResponseError(f"{call.shown} got no response within {describe_duration(self.settings.timeout)}")
+        if not any(call.responses):
+            raise NoRespondersError(f"{call.shown} has no responders")
+        return Fields.from_json(next(filter(None, call.responses)))
 
     def subscribe(self, subject: str, handle: Callable[[wire.MsgReceived], None]) -> bytes:
         """Subscribe outside any queue group, so that no other subscriber loses a message. Return the ID."""
@@ -139,7 +236,7 @@ class Reader:
         self._pings += 1
         self.link.send(self._conn, wire.PING)
         if not self.receive_until(self.settings.timeout, lambda: self._pings <= 0):
-            raise TargetError("The server does not answer a PING. Try a longer --timeout.")
+            raise UnreachableError("The server does not answer a PING. Try a longer --timeout.")
 
     def receive_until(self, duration: Nanos, is_done: Callable[[], bool] = lambda: False) -> bool:
         """Handle incoming messages until ``is_done`` or until the time is up. Return whether it is done."""
@@ -148,7 +245,7 @@ class Reader:
             for _, data in self.link.arrivals(deadline):
                 if data is None:
                     hint = " Check the login." if "auth" in self._error.lower() else ""
-                    raise TargetError(
+                    raise (TargetError if self._error else UnreachableError)(
                         f"The server closed the connection: {printable(self._error) or 'no reason given'}.{hint}"
                     )
                 try:
@@ -172,9 +269,14 @@ class Reader:
         elif isinstance(event, wire.ErrReceived):
             if "subscription" in event.text.lower():
                 self.denied.append(event.text.partition('"')[2].partition('"')[0] or event.text)
+            elif "for Publish" in event.text:
+                for call in self._calls.values():
+                    call.is_denied |= (
+                        json.dumps(call.subject, ensure_ascii=False) in event.text or '"' not in event.text
+                    )
             else:
                 self._error = event.text
 
     def _collect_matching_response(self, message: wire.MsgReceived) -> None:
-        if message.subject == self._reply:
-            self._responses.append(message)
+        if (call := self._calls.get(message.subject)) is not None:
+            call.responses.append(message.payload)

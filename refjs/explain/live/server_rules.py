@@ -13,7 +13,7 @@ from refjs.explain.rules.record import Decision
 
 _NEARLY_FULL: Final = 0.95
 _RECENT: Final = 600 * SECOND
-_NO_META_LEADER: Final = 10008
+NO_META_LEADER: Final = 10008
 _CLOSE_REASONS: Final = {
     "Slow Consumer": ("slow_consumer", "Slow Consumer"),
     "Maximum Message Payload": ("payload_too_large", "Maximum Payload"),
@@ -36,8 +36,8 @@ def explain_missing_jetstream(why: str) -> Decision:
 
 def find_account_problems(info: Fields) -> list[Decision]:
     """Return the problems in the response to ``$JS.API.INFO``."""
-    if info["error"].get_integer("err_code") == _NO_META_LEADER:
-        return [_explain_missing_meta_leader()]
+    if info["error"].get_integer("err_code") == NO_META_LEADER:
+        return [explain_missing_meta_leader()]
     tiers = {f"The account's tier {backtick(name)}": info["tiers"][name] for name in info["tiers"].raw}
     return [
         each
@@ -53,17 +53,12 @@ def find_varz_problems(varz: Fields) -> list[Decision]:
         f"Server {backtick(varz.get_string('server_name'))}", jetstream["stats"], jetstream["config"]
     )
     if jetstream["meta"] and not jetstream["meta"].get_string("leader"):
-        found.append(_explain_missing_meta_leader())
-    for each in jetstream["meta"].get_object_array("replicas"):
-        if each.get_integer("offline"):
-            said = f"Server {backtick(each.get_string('name'))} is offline."
-            found.append(
-                Decision("replica_offline", said, "CLU-INF-001", "Restore the server before another one fails.")
-            )
+        found.append(explain_missing_meta_leader())
     return found
 
 
-def _explain_missing_meta_leader() -> Decision:
+def explain_missing_meta_leader() -> Decision:
+    """Return the finding that the cluster's metadata group has no leader."""
     said = "The cluster has no metadata leader, so no stream or consumer can be listed, created or changed."
     return Decision("no_meta_leader", said, "CLU-RD-002", "Restore a majority of the JetStream servers.")
 
@@ -77,10 +72,9 @@ def _explain_usage_near_limit(who: str, usage: Fields, limits: Fields) -> list[D
                 f"{who} uses {used:,} of {limit:,} bytes of JetStream {kind}. "
                 "A publish that exceeds the limit is rejected."
             )
+            change = "Raise the limit, or free space. `nats stream report` lists the streams by size."
             level = None if used >= limit else Severity.WARNING
-            found.append(
-                Decision("storage_full", said, "STR-LIM-012", "Raise the limit, or remove messages.", level=level)
-            )
+            found.append(Decision("storage_full", said, "STR-LIM-012", change, level=level))
     return found
 
 

@@ -95,7 +95,28 @@ class Blockers:
         text = self._describe_max_ack_pending(diagnosis)
         change = "Acknowledge or terminate messages, or raise `max_ack_pending`. All clients of a consumer share it."
         level, evidence = self._rate_max_ack_pending(diagnosis), self._describe_pending_counts()
+        if level is Severity.NOTE and not diagnosis.delayed_seqs and (absence := self._describe_absent_client()):
+            left = self._consumer.ack_wait - (self._consumer.seen_at - self._consumer.delivered_at)
+            text += f" {absence} Nothing is delivered until the ack wait ends, in {describe_duration(left)}."
+            change = (
+                "Make the client send a nak before it stops, or shorten `ack_wait` and send in-progress acks. "
+                "A higher `max_ack_pending` lets other messages pass meanwhile."
+            )
+            level = Severity.WARNING
         return [Decision("max_ack_pending", text, "CON-DLV-007", change, level=level, evidence=evidence)]
+
+    def _describe_absent_client(self) -> str:
+        """Return why the client that holds the messages seems to have left, or an empty string if it does not."""
+        consumer = self._consumer
+        is_wait_long = consumer.delivered_at + consumer.ack_wait - consumer.seen_at > PATIENCE
+        if self._facts.is_recorded or not self._config.durable_name or not is_wait_long:
+            return ""  # A test server knows the client, and a short ack wait soon frees the messages.
+        clients = self._facts.count_clients_at(consumer.delivered_at)
+        if clients is not None and not clients.still_open:
+            return "No client that was connected at the last delivery is still connected."
+        if consumer.idle_for <= PATIENCE or self._has_recent_in_progress_ack() or (clients and not clients.closed):
+            return ""
+        return "" if consumer.has_reader else "No client asks for messages, so the one that holds them may have left."
 
     def _is_max_ack_pending_reached(self) -> bool:
         config = self._config
@@ -231,7 +252,7 @@ class Blockers:
         if not group:
             change += " If workers share the messages, the consumer needs a `deliver_group` instead."
         if subscriptions := self._facts.find_subscriptions(self._stream.account, target):
-            _, client, subject, queue = subscriptions[0]
+            _, client, subject, queue, _ = subscriptions[0]
             actual = f"in the queue group {backtick(queue)}" if queue else "without a queue group"
             text += f" The subscription of `{client}` to {backtick(subject)} {actual} does not count."
             if queue and not group and subject == target:

@@ -41,13 +41,15 @@ class ConsumerState:
 
         Without ``reads_messages``, skip the rules that would read messages of a healthy consumer.
         """
+        if offline := self._explain_offline():
+            return offline
         consumer, unacked = self._consumer, self._consumer.unacked
         is_due = consumer.num_ack_pending and not consumer.has_reader and consumer.idle_for > consumer.ack_wait
         has_work = consumer.num_pending > 0 or bool(is_due if unacked is None else unacked.due - unacked.last_attempts)
         blockers = self._blockers.find_all() if has_work else self._blockers.explain_pause()
         found = [each for each in blockers if each.cause != "no_pull_request"]
         found += consumer_log.find_misconfigurations(consumer.name, self._config, self._stream.config)
-        found += self._explain_offline_or_future_start() + self._explain_max_deliver()
+        found += self._explain_future_start() + self._explain_max_deliver()
         waiting = self._infer_pending_acks() if unacked is None else self._explain_pending_acks(unacked)
         found += [each for each in waiting if each.cause == "held_for_closed_client"]
         found += collect_rule_findings(self._explain_filter_mismatch, self._infer_late_start) if reads_messages else []
@@ -87,6 +89,8 @@ class ConsumerState:
 
     def explain_message(self, seq: Seq, subject: bytes) -> list[Decision]:
         """Return what the consumer has done with the stored message at ``seq``, or why it has not delivered it."""
+        if offline := self._explain_offline():
+            return offline
         consumer, unacked = self._consumer, self._consumer.unacked
         past = [each for each in self._history if each.is_about_seq(seq)]
         latest = {each.cause: each for each in past}
@@ -235,11 +239,16 @@ class ConsumerState:
 
     # -- messages that the consumer does not deliver --------------------------------------------------------------
 
-    def _explain_offline_or_future_start(self) -> list[Decision]:
+    def _explain_offline(self) -> list[Decision]:
+        """Return the only finding about a consumer whose state cannot be read."""
+        if self._consumer.has_reader is not None or self._facts.is_recorded:
+            return []
+        said = f"Consumer {self._name} has no leader, or its server does not answer. Its state cannot be read."
+        found = Decision("consumer_offline", said, "CLU-RD-002", "Restore the servers that hold the consumer.")
+        return self._tag_findings_with_consumer([found])
+
+    def _explain_future_start(self) -> list[Decision]:
         consumer, last = self._consumer, self._stream.contents.last_seq
-        if consumer.has_reader is None and not self._stream.outage and not self._facts.is_recorded:
-            said = f"Consumer {self._name} has no leader, or its server does not answer."
-            return [Decision("consumer_offline", said, "CLU-RD-002", "Restore the servers that hold the consumer.")]
         # The stream is read before its consumers, so only a consumer that has been idle since then can be compared.
         if consumer.position <= last or consumer.deliveries or not self._config.opt_start_seq:
             return []

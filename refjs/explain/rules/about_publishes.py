@@ -6,7 +6,7 @@ from refjs.core.types.config import Discard
 from refjs.core.wire import headers
 from refjs.explain.rules.about_removals import find_reached_limit, is_delete_marker
 from refjs.explain.rules.advice import SUBJECT_SEQUENCE
-from refjs.explain.rules.facts import StreamFacts
+from refjs.explain.rules.facts import Facts, StreamFacts
 from refjs.explain.rules.fixes import stream_edit_command
 from refjs.explain.rules.phrases import backtick, describe_duration, format_count, join_first_few
 from refjs.explain.rules.record import Decision
@@ -26,6 +26,18 @@ def explain_full_stream(stream: StreamFacts) -> list[Decision]:
     found.is_inferred = limit[0] == "max_bytes"  # A small message may still fit.
     found.command = stream_edit_command(stream, f"--{limit[0].replace('_', '-')}={2 * limit[1]}")
     return [found]
+
+
+def explain_denied_publish(facts: Facts, subject: bytes) -> list[Decision]:
+    """Return the finding that the login of the examination may not publish on ``subject``."""
+    if not subject or facts.may_publish(subject):
+        return []
+    said = (
+        f"An application that uses this login may not publish to {backtick(subject)}, so the server drops the message."
+    )
+    change = "Allow the subject in the user's publish permissions. If the application has another login, ask with that."
+    seen = "The server reports the permissions of this login, and they exclude the subject."
+    return [Decision("permission_denied", said, "PRO-PRM-002", change).mark_as_inferred(seen)]
 
 
 def explain_rejecting_settings(stream: StreamFacts, max_payload: int) -> list[Decision]:

@@ -160,6 +160,8 @@ def explain_retaining_consumers(facts: Facts, stream: StreamFacts, seq: Seq = 0)
     is_abandoned = finished and not slowest.has_reader and min(age, slowest.idle_for) > max(PATIENCE, slowest.ack_wait)
     change = "Acknowledge the message through that consumer, or delete the consumer if no application needs it."
     found = Decision("held_by_consumer", said, "STR-RET-005", change, consumer=slowest.name, evidence=seen)
+    if config.retention is Retention.INTEREST:
+        found.caution = "Deleting the consumer removes the messages that only it still awaits."
     found.level = None if is_abandoned else Severity.NOTE
     return [found]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import combinations, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from refjs.core.consumer.consumer import patterns_of
 from refjs.core.subject.grammar import patterns_overlap
@@ -20,30 +20,85 @@ from refjs.explain.rules.record import CONSUMER_CREATED, CONSUMER_ENDED, Decisio
 
 _KEEP_POSITION: Final = "Use one durable consumer with a fixed name and no `inactive_threshold`, and do not delete it."
 _PAIRS_MAX: Final = 10_000
+_WASTE_MIN: Final = 10
+_WASTE_SHARE: Final = 0.75
+"""Naks are a problem if they cause at least this many of the deliveries between two samples, and this share of them."""
+
+
+class _Deliveries(NamedTuple):
+    """The deliveries of a consumer in some period."""
+
+    deliveries: int
+    repeats: int
+    """The least number of redeliveries among them."""
+    exceeds_timeouts: bool
+    """Whether there were more redeliveries than expired ack waits can cause."""
+    period: str = ""
+    is_rate: bool = False
+    """Whether the period lies between two samples, so that it describes the present."""
 
 
 def _has_filter_overlap(first: list[bytes], second: list[bytes]) -> bool:
     return not first or not second or any(patterns_overlap(one, other) for one in first for other in second)
 
 
+def count_lifetime_repeats(consumer: ConsumerFacts) -> int:
+    """Return the least number of redeliveries since a consumer was created."""
+    return max(consumer.num_redelivered, consumer.deliveries - consumer.position)
+
+
+def _sample_deliveries(consumer: ConsumerFacts) -> _Deliveries:
+    """Return the deliveries between two samples. If they show no redelivery, count those above the ack floor."""
+    if consumer.unacked is not None:
+        return _Deliveries(consumer.deliveries, count_lifetime_repeats(consumer), exceeds_timeouts=False)
+    earlier, wait = consumer.earlier, max(min([consumer.ack_wait, *consumer.config.backoff]), 1)
+    if earlier is not None:
+        deliveries, span = consumer.deliveries - earlier.deliveries, consumer.seen_at - earlier.seen_at
+        fresh = consumer.position - earlier.position
+        # Without naks, each message is delivered again at most once per ack wait.
+        most = (span // wait + 1) * earlier.num_ack_pending + span // wait * fresh
+        if deliveries > fresh:
+            period = f" in the last {describe_duration(span)}"
+            return _Deliveries(deliveries, deliveries - fresh, deliveries - fresh > most, period, is_rate=True)
+    if not consumer.num_redelivered:
+        return _Deliveries(0, 0, exceeds_timeouts=False)
+    deliveries, messages = consumer.deliveries - consumer.acked_deliveries, consumer.position - consumer.ack_floor
+    repeats = max(consumer.num_redelivered, deliveries - messages)
+    rounds = (consumer.seen_at - consumer.created) // wait + 1
+    period = " above the ack floor" if consumer.acked_deliveries else ""
+    return _Deliveries(max(deliveries, repeats), repeats, deliveries > rounds * max(messages, 1), period)
+
+
+def _explain_past_redeliveries(consumer: ConsumerFacts) -> list[Decision]:
+    if not (repeats := count_lifetime_repeats(consumer)):
+        return []
+    said = f"Consumer {backtick(consumer.name)} has redelivered messages in the past, but redelivers none now."
+    seen = f"At least {repeats:,} of its {consumer.deliveries:,} deliveries since its creation were redeliveries."
+    return [Decision("redelivered_earlier", said, "CON-ACK-010", evidence=seen)]
+
+
 def explain_redeliveries(consumer: ConsumerFacts, history: list[Decision]) -> list[Decision]:
     """Return why a consumer redelivers, judging by its counters and by the pattern of its acks."""
     name, causes = backtick(consumer.name), {each.cause for each in history}
-    repeats = max(consumer.num_redelivered, consumer.deliveries - consumer.position)
-    if not consumer.ack_wait or repeats <= 0 or causes & {"nak", "nak_with_delay", "nak_ignores_backoff"}:
+    if not consumer.ack_wait or not (consumer.earlier or count_lifetime_repeats(consumer)):
         return []
+    sample = _sample_deliveries(consumer)
+    repeats, is_wasteful = sample.repeats, sample.repeats >= max(_WASTE_MIN, _WASTE_SHARE * sample.deliveries)
+    if causes & {"nak", "nak_with_delay", "nak_ignores_backoff"} and not (is_wasteful and sample.is_rate):
+        return []
+    if repeats <= 0:
+        return _explain_past_redeliveries(consumer)
     setting = "first `backoff` value, which replaces `ack_wait`" if consumer.config.backoff else "`ack_wait`"
     wait = f"{describe_duration(consumer.ack_wait)} (its {setting})"
-    seen = f"At least {repeats:,} of its {consumer.deliveries:,} deliveries were redeliveries."
-    if consumer.unacked is None and "acked" not in causes:
-        # Without naks, each message is delivered at most once per ack wait.
-        rounds = (consumer.seen_at - consumer.created) // max(min([consumer.ack_wait, *consumer.config.backoff]), 1) + 1
-        if consumer.deliveries > rounds * consumer.position:
-            said = f"Clients send naks to consumer {name}, and a nak causes a redelivery."
-            said += " `backoff` does not apply to a nak." if consumer.config.backoff else ""
-            seen += f" An ack wait of {wait} cannot explain so many."
-            change = advice_for_nak(consumer.config)
-            return [Decision("nak", said, "CON-ACK-005", change).mark_as_inferred(seen)]
+    seen = f"At least {repeats:,} of its {sample.deliveries:,} deliveries{sample.period} were redeliveries."
+    if consumer.unacked is None and (sample.is_rate or "acked" not in causes) and sample.exceeds_timeouts:
+        said = f"Clients send naks to consumer {name}, and a nak causes a redelivery."
+        said += " `backoff` does not apply to a nak." if consumer.config.backoff else ""
+        seen += f" An ack wait of {wait} cannot explain so many"
+        seen += "." if sample.is_rate else ", unless it was shorter before."
+        level = Severity.WARNING if is_wasteful and sample.is_rate else None
+        change = advice_for_nak(consumer.config)
+        return [Decision("nak", said, "CON-ACK-005", change, level=level).mark_as_inferred(seen)]
     if not (consumer.acked_at or consumer.acked_deliveries):
         said = f"No client has acknowledged any message of consumer {name}, so each message comes again after {wait}."
         change = "Acknowledge each message. If the handler is still working, send in-progress acks or raise `ack_wait`."
@@ -76,7 +131,7 @@ def explain_redeliveries(consumer: ConsumerFacts, history: list[Decision]) -> li
         return []
     said = f"Consumer {name} delivers messages again, because their acks do not arrive within {wait}."
     # A few redeliveries are normal. They are a problem if they make up most of the work.
-    level = Severity.WARNING if consumer.num_redelivered and 2 * repeats > consumer.deliveries else Severity.NOTE
+    level = Severity.WARNING if consumer.num_redelivered and 2 * repeats > sample.deliveries else Severity.NOTE
     return [
         Decision("redelivered", said, "CON-ACK-010", ACK_SOONER, level=level).mark_as_inferred(
             f"{seen} Naks would look the same."
@@ -251,7 +306,10 @@ def explain_duplicate_paths(facts: Facts, stream: StreamFacts) -> list[Decision]
     plain = [
         each
         for each in facts.list_subscriptions()
-        if each.account == stream.account and subjects and _has_filter_overlap([each.subject], subjects)
+        if each.account == stream.account
+        and not each.is_leaf_node
+        and subjects
+        and _has_filter_overlap([each.subject], subjects)
     ]
     if plain:
         said = (

@@ -7,17 +7,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import StorageKind
 from refjs.core.types.units import Seq
-from refjs.explain.rules.about_blockers import PATIENCE
 from refjs.explain.rules.about_consumers import ConsumerState
+from refjs.explain.rules.about_origins import explain_stalled_sourcing
 from refjs.explain.rules.about_publishes import explain_full_stream
 from refjs.explain.rules.about_removals import explain_retention, infer_removal_reason
 from refjs.explain.rules.about_repeats import explain_reused_id
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.facts import Facts, Origin, StreamFacts, UnseenError, collect_rule_findings
-from refjs.explain.rules.phrases import backtick, format_count, join_first_few, printable
+from refjs.explain.rules.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
+from refjs.explain.rules.phrases import backtick, format_count, join_first_few
 from refjs.explain.rules.record import Decision
 
 _CONSUMERS_MAX: Final = 20
@@ -57,11 +55,13 @@ def explain_stream(facts: Facts, view: StreamFacts) -> list[Decision]:
     found += sorted(losses, key=lambda each: -each.serial)
     if not view.is_readable:
         return found
-    found[:0] = collect_rule_findings(*[partial(_explain_stalled_sourcing, facts, view, each) for each in view.origins])
+    found[:0] = collect_rule_findings(*[partial(explain_stalled_sourcing, facts, view, each) for each in view.origins])
     found += explain_full_stream(view)
     if view.replicas.offline and not view.outage:
         said = f"Stream {name} cannot reach its replica on {join_first_few(map(backtick, view.replicas.offline))}."
-        found.append(Decision("replica_offline", said, "CLU-INF-001", "Restore the server before another one fails."))
+        change = "Restore the server before another one fails."
+        found.append(Decision("replica_offline", said, "CLU-INF-001", change, servers=view.replicas.offline))
+    found += [_explain_lagging_replica(name, server, lag) for server, lag in view.replicas.lagging]
     if not view.contents.last_seq:
         inputs = [f"publishes on {backtick(each)}" for each in view.config.subjects]
         inputs += [f"copies from stream {backtick(each.source.name)}" for each in view.origins]
@@ -71,38 +71,12 @@ def explain_stream(facts: Facts, view: StreamFacts) -> list[Decision]:
     return [*found, explain_retention(view, f"holds {format_count(view.contents.messages, 'message')}")]
 
 
-def _explain_stalled_sourcing(facts: Facts, view: StreamFacts, origin: Origin) -> list[Decision]:
-    """Return why a mirror or a source copies nothing from ``origin``, or an empty list if nothing prevents it."""
-    source, name = origin.source, backtick(view.config.name)
-    other = None if source.external else facts.stream(view.account, source.name)
-    if error := origin.error or ("stream not found" if other is None and not source.external else ""):
-        said = f"Stream {name} cannot copy from {backtick(source.name)}: {printable(error)}."
-        return [Decision("origin_unavailable", said, "STR-MIR-006", "Create the origin stream, or correct its name.")]
-    if other is None and origin.is_silent:
-        said = f"Stream {name} has never heard from {backtick(source.name)} in another account or domain."
-        change = "Check the `external` prefixes, the exports and imports, and the leaf node connection."
-        level = None if facts.now() - view.created > PATIENCE else Severity.NOTE
-        return [Decision("origin_silent", said, "STR-MIR-006", change, level=level)]
-    patterns = [each.src for each in source.subject_transforms] or [source.filter_subject]
-    filters = [each.encode() for each in patterns]
-    if (
-        other is None
-        or not all(filters)
-        or not other.contents.messages
-        or other.find_next_matching_message(filters, 0) is not None
-    ):
-        return []
-    said = (
-        f"Stream {name} copies nothing from {backtick(source.name)}, because its filter "
-        f"({join_first_few(map(backtick, filters))}) "
-        f"matches none of the subjects there ({join_first_few(map(backtick, other.message_counts_by_subject()))})."
-    )
-    change = "Correct the `filter_subject`, or the `src` of the subject transforms, which is also a filter."
-    subjects = (
-        [b">"] if other.origins or other.config.subject_transform else [each.encode() for each in other.config.subjects]
-    )
-    can_match = any(patterns_overlap(each, subject) for each in filters for subject in subjects)
-    return [Decision("origin_filtered", said, "STR-SRC-001", change, level=Severity.NOTE if can_match else None)]
+def _explain_lagging_replica(stream: str, server: str, lag: int) -> Decision:
+    said = f"Server {backtick(server)} answers, but its replicas stay behind their leaders."
+    change = "Check that server's disk, CPU and network. If it has just restarted, let it catch up before the next one."
+    root = Decision("server_lagging", said, "CLU-INF-001", change, servers=(server,))
+    said = f"The replica of stream {stream} on {backtick(server)} is {format_count(lag, 'operation')} behind."
+    return Decision("replica_lagging", said, "CLU-INF-001", change, servers=(server,), root=root)
 
 
 def explain_missing_older_messages(facts: Facts, view: StreamFacts) -> list[Decision]:

@@ -9,7 +9,7 @@ from typing import Final
 from refjs.core.subject.grammar import matches, patterns_overlap
 from refjs.explain.rules.about_streams import explain_message, explain_missing_stream
 from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.facts import Facts, StreamFacts, UnseenError
+from refjs.explain.rules.facts import Facts, StreamFacts, Subscription, UnseenError
 from refjs.explain.rules.phrases import backtick, join_first_few, printable
 from refjs.explain.rules.record import Decision, Publication
 
@@ -64,18 +64,12 @@ def explain_subject(facts: Facts, account: str, subject: bytes, past: list[Decis
 def _explain_next_publish(facts: Facts, account: str, subject: bytes, past: list[Decision]) -> list[Decision]:
     """Return where a publish would go, and what became of the last stored message. No record of publishes is needed."""
     name, streams = backtick(subject), facts.streams_for_subject(account, subject)
-    subscribers = [each.client for each in facts.list_subscriptions() if matches(each.subject, subject)]
+    listeners = facts.find_subscriptions(account, subject)
+    subscribers = [each.client for each in listeners if not each.is_leaf_node]
     found = [each for view in streams for each in view.outage]
     found += {each.cause: each for each in past if each.cause in _REFUSALS}.values()
     if not streams:
-        known = join_first_few(backtick(each) for view in facts.list_streams(account) for each in view.config.subjects)
-        said = f"No stream captures {name}, so a message on it is not stored, and a JetStream publish "
-        said += f"times out, because `{subscribers[0]}` subscribes to it." if subscribers else "gets no responders."
-        seen = f"The streams capture {known}." if known else "No stream of the account has a subject."
-        missing = Decision(
-            "no_stream", said, "PRO-DLV-008", "Correct the subject, or add it to a stream.", evidence=seen
-        )
-        return [*found, *_find_near_subject_matches(facts, account, subject), missing]
+        return found + _explain_uncaptured_subject(facts, account, subject, listeners)
     found += _explain_transforms(subject, streams)
     view = streams[0]
     if subscribers and not view.config.no_ack:
@@ -88,6 +82,30 @@ def _explain_next_publish(facts: Facts, account: str, subject: bytes, past: list
             Decision("not_published", said, "STR-PUB-001", "Check that the publisher waits for the publish ack.")
         )
     return found
+
+
+def _explain_uncaptured_subject(
+    facts: Facts, account: str, subject: bytes, listeners: list[Subscription]
+) -> list[Decision]:
+    """Say only what holds in the examined domain, because a stream in another one may capture the subject."""
+    name, streams = backtick(subject), facts.list_streams(account)
+    if unread := [each for each in streams if not each.is_readable and not each.config.subjects]:
+        return [each for view in unread for each in view.outage]  # One of them may capture the subject.
+    here = f"No stream in {f'the domain {backtick(facts.domain)}' if facts.domain else 'this account'} captures {name}"
+    if leaves := [f"`{each.client}`" for each in listeners if each.is_leaf_node]:
+        said = (
+            f"{here}, but a message on it is forwarded over the leaf node connection {join_first_few(leaves)}. "
+            "This examination cannot see whether a stream stores it there."
+        )
+        return [Decision("other_domain", said, "PRO-DLV-001", "Ask that server, or pass its domain with --js-domain.")]
+    said = f"{here}, so a message on it is not stored here."
+    if facts.can_see_all_subscriptions():
+        result = f"times out, because `{listeners[0].client}` subscribes to it" if listeners else "gets no responders"
+        said += f" Unless a mapping or an import forwards it, a JetStream publish {result}."
+    known = join_first_few(backtick(each) for view in streams for each in view.config.subjects)
+    seen = f"The streams capture {known}." if known else "No stream of the account has a subject."
+    missing = Decision("no_stream", said, "PRO-DLV-008", "Correct the subject, or add it to a stream.", evidence=seen)
+    return [*_find_near_subject_matches(facts, account, subject), missing]
 
 
 def _explain_early_pub_ack(view: StreamFacts, subject: bytes, receivers: str) -> Decision:
@@ -218,7 +236,7 @@ def _explain_transforms(subject: bytes, streams: list[StreamFacts]) -> list[Deci
 def _find_near_subject_matches(facts: Facts, account: str, subject: bytes) -> list[Decision]:
     """Return the streams and subscriptions that almost match ``subject``."""
     found = []
-    patterns = [(owner, f"`{client}`", pattern) for owner, client, pattern, _ in facts.list_subscriptions()]
+    patterns = [(each.account, f"`{each.client}`", each.subject) for each in facts.list_subscriptions()]
     for owner in facts.jetstream_accounts():
         for view in facts.list_streams(owner):
             patterns += [

@@ -11,14 +11,14 @@ from refjs.core.account.config import GLOBAL
 from refjs.core.engine.connection import Connection
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.time_text import format_time
-from refjs.explain.rules import about_streams, problems
+from refjs.explain.rules import about_publishes, about_streams, problems
 from refjs.explain.rules.about_consumers import ConsumerState
 from refjs.explain.rules.about_subjects import explain_subject
 from refjs.explain.rules.advice import advice_for_api_error
-from refjs.explain.rules.causes import ORDINARY, RANKS, Severity, Symptom
+from refjs.explain.rules.causes import INCONCLUSIVE, ORDINARY, RANKS, Severity, Symptom
 from refjs.explain.rules.facts import Facts, StreamFacts, UnseenError
 from refjs.explain.rules.phrases import backtick, client_label, format_count, join_first_few, printable
-from refjs.explain.rules.record import CONSUMER_ENDED, Decision
+from refjs.explain.rules.record import CONSUMER_ENDED, Decision, list_with_effects
 from refjs.explain.rules.recorded_facts import RecordedFacts
 from refjs.explain.rules.recorder import Recorder
 
@@ -26,6 +26,7 @@ HISTORY_MAX: Final = 50
 """The number of past decisions in an explanation."""
 _REASONS_MAX: Final = 5
 """The number of possible causes that are reported for a symptom."""
+_EFFECTS_MAX: Final = 8
 
 
 class QuestionError(ValueError):
@@ -69,7 +70,7 @@ class Explanation:
     def to_json(self) -> dict[str, object]:
         """Return the explanation as a JSON object."""
         return {
-            "reasons": [each.to_json() for each in self.reasons],
+            "reasons": list_with_effects(self.reasons),
             "history": [each.to_json() for each in self.history],
             "complete": self.is_complete,
             "unusual": self.is_unusual,
@@ -94,7 +95,16 @@ def format_decision(decision: Decision) -> str:
         f"  ({', '.join(filter(None, facts))})",
     ]
     details = {"Seen": decision.evidence, "To change it": decision.change, "Command": decision.command}
-    return "\n".join(lines + [f"  {label}: {each}" for label, each in details.items() if each])
+    lines += [f"  {label}: {each}" for label, each in (details | {"Caution": decision.caution}).items() if each]
+    lines += [f"  Effect: {_describe_effect(each)}" for each in decision.effects[:_EFFECTS_MAX]]
+    if len(decision.effects) > _EFFECTS_MAX:
+        lines.append(f"  --json lists all {len(decision.effects):,} effects.")
+    return "\n".join(lines)
+
+
+def _describe_effect(effect: Decision) -> str:
+    is_placed = not effect.stream or backtick(effect.stream) in effect.text
+    return effect.text if is_placed else f"{effect.text} (stream {backtick(effect.stream)})"
 
 
 def explain(recorder: Recorder, question: Question) -> Explanation:
@@ -120,6 +130,7 @@ def answer_question(facts: Facts, question: Question) -> Explanation:
     """Answer ``question``. Raise ``QuestionError``, or ``UnseenError`` if its subject cannot be seen at all."""
     check_question(question)
     reasons, history, streams = _explain_question_target(facts, question)
+    facts.sample_consumers(streams)
     reasons = [each for each in facts.server_conditions() if each.severity is Severity.CRITICAL] + reasons
     nearby = [each for each in facts.server_conditions() if each.severity is not Severity.CRITICAL]
     for each in streams:
@@ -131,7 +142,8 @@ def answer_question(facts: Facts, question: Question) -> Explanation:
             nearby += problems.find_client_mistakes(
                 facts, account, with_lost_publishes=not (question.subject or question.seq)
             )
-        reasons = _rank_causes_for_symptom(reasons + nearby, Symptom(question.symptom))
+        nearby += about_publishes.explain_denied_publish(facts, question.subject.encode(errors="replace"))
+        reasons = _rank_causes_for_symptom(reasons + nearby, Symptom(question.symptom), is_recorded=facts.is_recorded)
     else:
         known = {(each.cause, each.consumer) for each in reasons}
         extra = [
@@ -147,7 +159,7 @@ def answer_question(facts: Facts, question: Question) -> Explanation:
     return Explanation(problems.dedupe_and_add_fix_commands(facts, reasons), history[-HISTORY_MAX:], is_complete)
 
 
-def _rank_causes_for_symptom(found: list[Decision], symptom: Symptom) -> list[Decision]:
+def _rank_causes_for_symptom(found: list[Decision], symptom: Symptom, *, is_recorded: bool) -> list[Decision]:
     """Return one finding for each cause that can produce ``symptom``, the most likely one first."""
     ranks, best = RANKS[symptom], dict[str, Decision]()
     if symptom is Symptom.NOTHING_ARRIVES:  # A consumer that has delivered something is past its starting point.
@@ -157,9 +169,13 @@ def _rank_causes_for_symptom(found: list[Decision], symptom: Symptom) -> list[De
         (each for each in found if each.cause in ranks), key=lambda each: (ranks[each.cause], each.is_inferred)
     ):
         best.setdefault(each.cause, each)
+    if not is_recorded and best.keys() <= INCONCLUSIVE:
+        said = f"No rule explains `{symptom}` from what is visible."
+        said += " What follows also holds for a healthy application." if best else ""
+        return [Decision("nothing_unusual", said), *best.values()][:_REASONS_MAX]
     if not best:
         return [Decision("nothing_unusual", f"Nothing is unusual: no known cause of `{symptom}` is visible.")]
-    first, *others = best.values()
+    first, *others = sorted(best.values(), key=lambda each: not is_recorded and each.cause in INCONCLUSIVE)
     return [first, *[each for each in others if each.cause not in ORDINARY]][:_REASONS_MAX]
 
 
@@ -216,7 +232,7 @@ def _guess_account_for_subject(facts: Facts, subject: bytes, past: list[Decision
     accounts = [account for account, each in reversed(facts.record.publications) if each == shown]
     accounts += [each.account for each in past[-1:]]
     accounts += [each for each in facts.jetstream_accounts() if facts.streams_for_subject(each, subject)]
-    accounts += [account for account, _, pattern, _ in facts.list_subscriptions() if matches(pattern, subject)]
+    accounts += [each.account for each in facts.list_subscriptions() if matches(each.subject, subject)]
     accounts += [each.account.name for each in facts.servers.connections().values()]
     return accounts[0] if accounts else GLOBAL
 
@@ -232,6 +248,7 @@ def _locate_stream(facts: Facts, question: Question) -> tuple[str, str]:
         return facts.jetstream_accounts()[0], question.stream
     places: dict[tuple[str, str], set[str]] = {}
     for account in facts.jetstream_accounts():
+        facts.sample_consumers(facts.list_streams(account) if question.consumer else [])
         for view in facts.list_streams(account):
             places[account, view.config.name] = set()
             with suppress(UnseenError):
@@ -267,15 +284,17 @@ def _explain_stream(
         history = [each for each in history if each.consumer in wanted]
     view = facts.stream(account, stream)
     if view is None:
+        where = f" in the domain {backtick(facts.domain)}" if facts.domain else ""
         gone = Decision(
             "stream_missing",
-            f"Stream {backtick(stream)} does not exist.",
+            f"Stream {backtick(stream)} does not exist{where}.",
             "STR-INF-001",
             f"{advice_for_api_error(10059)[1]} A stream with memory storage and one replica is lost in a restart.",
         )
         return about_streams.explain_missing_stream(facts, account, stream) or [gone], history
     if view.outage and not facts.is_recorded:
         return list(view.outage), history
+    facts.sample_consumers([view])
     if question.consumer and view.is_readable:
         consumer = view.consumers.get(question.consumer)
         if consumer is None:

@@ -34,7 +34,7 @@ _OUTAGES: Final = """
 """
 _FIRST: Final = f"{_OUTAGES} fault power_failure lost_in_restart stream_deleted"
 _NO_CONSUMER: Final = "deleted_for_inactivity consumer_deleted consumer_lost ordered_consumer_ended consumer_missing"
-_NOT_COPIED: Final = "origin_unavailable origin_filtered origin_silent"
+_NOT_COPIED: Final = "origin_unavailable origin_lost origin_filtered origin_silent"
 _NOT_ROUTED: Final = "near_miss no_stream no_receiver subscriber_counts_as_responder wildcard_publish no_echo"
 _REMOVED: Final = """
     no_interest removed_by_disk removed_by_purge removed_by_request removed_by_lost_interest removed_by_update
@@ -50,34 +50,35 @@ _COPIES: Final = "same_deliver_subject several_subscribers"
 _RESTARTED: Final = "consumer_reset consumer_replaced"
 _ORDERS: Final = {
     Symptom.NOTHING_ARRIVES: f"""
-        {_FIRST} request_failed {_NO_CONSUMER} stream_missing never_created paused pull_rejected ahead_of_stream
-        filter_outside_stream filtered no_subscriber max_ack_pending flow_control pinned overflow max_waiting
-        rate_limit replay_delay protocol_error slow_consumer {_NOT_COPIED} {_NOT_ROUTED} duplicate rejected max_deliver
-        held_for_closed_client delayed started_later headers_only leader_changed terminated acked_by_later_ack
-        needless_ack {_REMOVED} stream_full not_stored never_stored pull_limits awaiting_ack no_pull_request
-        stream_answers_first reply_unheard reused_sid no_reply_subject api_without_responder transformed shared
-        partly_filtered core_subscriber removed_by_consumed caught_up no_consumer not_reached not_published
+        {_FIRST} other_domain request_failed {_NO_CONSUMER} stream_missing never_created paused pull_rejected
+        ahead_of_stream filter_outside_stream filtered no_subscriber max_ack_pending flow_control pinned overflow
+        max_waiting rate_limit replay_delay protocol_error slow_consumer {_NOT_COPIED} {_NOT_ROUTED} duplicate rejected
+        max_deliver held_for_closed_client delayed started_later headers_only leader_changed terminated
+        acked_by_later_ack needless_ack {_REMOVED} stream_full not_stored never_stored pull_limits awaiting_ack
+        no_pull_request stream_answers_first reply_unheard reused_sid no_reply_subject api_without_responder transformed
+        shared partly_filtered core_subscriber removed_by_consumed caught_up no_consumer not_reached not_published
     """,
     Symptom.ARRIVES_TWICE: f"""
         fault {_STORED_TWICE} {_COPIES} {_REDELIVERED} {_RESTARTED} overlapping_consumers same_payload
-        core_subscriber republished stream_answers_first ephemeral leader_changed
+        core_subscriber republished stream_answers_first ephemeral leader_changed redelivered_earlier
     """,
     Symptom.COMES_AGAIN: f"""
         fault power_failure {_REDELIVERED} {_RESTARTED} ack_without_consumer {_STORED_TWICE} {_COPIES} ephemeral
-        overlapping_consumers started_from_beginning same_payload leader_changed awaiting_ack retained
+        overlapping_consumers started_from_beginning same_payload leader_changed redelivered_earlier awaiting_ack
+        retained
     """,
     Symptom.EVERYTHING_AGAIN: f"""
         fault power_failure {_RESTARTED} {_REDELIVERED} ephemeral {_NO_CONSUMER} overlapping_consumers
         expires_when_idle started_from_beginning {_STORED_TWICE} same_payload awaiting_ack retained
     """,
     Symptom.MISSING: f"""
-        {_FIRST} stream_missing duplicate rejected not_stored protocol_error slow_consumer {_NOT_COPIED} {_NOT_ROUTED}
-        filter_outside_stream filtered max_deliver terminated key_deleted started_later {_REMOVED} stream_full
-        acked_by_later_ack held_for_closed_client needless_ack shared {_NO_CONSUMER} request_failed pull_rejected
-        max_ack_pending paused ahead_of_stream headers_only headers_stripped delayed awaiting_ack partly_filtered
-        removed_by_consumed origin_partial transformed core_subscriber no_acks deduplicates message_size_limit
-        stream_replaced server_restarted never_stored no_subscriber no_pull_request not_reached not_published forgotten
-        caught_up acked
+        {_FIRST} other_domain stream_missing duplicate rejected not_stored protocol_error slow_consumer {_NOT_COPIED}
+        {_NOT_ROUTED} filter_outside_stream filtered max_deliver terminated key_deleted started_later {_REMOVED}
+        stream_full acked_by_later_ack held_for_closed_client needless_ack shared {_NO_CONSUMER} request_failed
+        pull_rejected max_ack_pending paused ahead_of_stream headers_only headers_stripped delayed awaiting_ack
+        partly_filtered removed_by_consumed origin_partial transformed core_subscriber no_acks deduplicates
+        message_size_limit stream_replaced server_restarted never_stored no_subscriber no_pull_request not_reached
+        not_published forgotten caught_up acked
     """,
     Symptom.NOT_REMOVED: f"""
         {_FIRST} request_failed header_case no_ttl key_deleted delete_markers kept_by_copy kept_by_limits max_deliver
@@ -85,9 +86,10 @@ _ORDERS: Final = {
         awaiting_ack retained
     """,
     Symptom.PUBLISH_FAILS: f"""
-        {_FIRST} protocol_error payload_too_large sealed stream_full rejected storage_full no_ack read_only_mirror
-        stream_missing {_NOT_ROUTED} duplicate stream_answers_first reply_unheard request_failed api_without_responder
-        subject_full not_stored payload_limit message_size_limit key_exists slow_consumer never_stored deduplicates
+        {_FIRST} other_domain protocol_error payload_too_large sealed stream_full rejected storage_full no_ack
+        read_only_mirror stream_missing {_NOT_ROUTED} duplicate stream_answers_first reply_unheard request_failed
+        api_without_responder subject_full not_stored permission_denied payload_limit message_size_limit key_exists
+        slow_consumer never_stored deduplicates
     """,
 }
 RANKS: Final = {
@@ -97,7 +99,7 @@ RANKS: Final = {
 
 _CRITICAL: Final = f"""
     {_OUTAGES} power_failure lost_in_restart removed_by_disk stream_full storage_full ahead_of_stream
-    origin_unavailable max_ack_pending
+    origin_unavailable origin_lost max_ack_pending server_isolated
 """
 _WARNINGS: Final = f"""
     fault replica_offline stream_missing stream_deleted deleted_for_inactivity consumer_lost consumer_missing
@@ -106,7 +108,8 @@ _WARNINGS: Final = f"""
     held_for_closed_client malformed_ack needless_ack short_duration batch_too_large late_ack never_acked
     nak_ignores_backoff {_STORED_TWICE} unclaimed held_by_consumer request_failed reused_sid
     no_reply_subject api_without_responder pull_without_consumer ack_without_consumer unknown_connect_option
-    headers_stripped stream_answers_first reply_unheard
+    headers_stripped stream_answers_first reply_unheard server_down server_lagging replica_lagging domain_unreachable
+    permission_denied
 """
 SEVERITIES: Final = dict.fromkeys(_WARNINGS.split(), Severity.WARNING) | dict.fromkeys(
     _CRITICAL.split(), Severity.CRITICAL
@@ -118,3 +121,6 @@ ORDINARY: Final = frozenset(
     | {"routed", "receivers", "nothing_unusual"}
 )
 """The causes that describe normal operation."""
+
+INCONCLUSIVE: Final = ORDINARY | {"deduplicates", "message_size_limit", "redelivered_earlier", "not_reached"}
+"""The causes that hold for many healthy applications. Without a record of events, they do not explain a symptom."""

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import cached_property
 from itertools import takewhile
 from typing import Final, NamedTuple, final
@@ -66,6 +67,23 @@ class Origin(NamedTuple):
     error: str
     is_silent: bool
     """Whether the stream has never heard from this origin."""
+    silent_for: Nanos = 0
+    """The time since the last message or heartbeat from the origin."""
+
+
+class OriginProbe(Enum):
+    """The result of asking another domain for a stream."""
+
+    UNKNOWN = auto()
+    DOMAIN_UNREACHABLE = auto()
+    STREAM_MISSING = auto()
+
+
+class ClientCounts(NamedTuple):
+    """What has become of the connections that were open at some time."""
+
+    still_open: int
+    closed: int
 
 
 class Replicas(NamedTuple):
@@ -74,6 +92,8 @@ class Replicas(NamedTuple):
     peers: tuple[str, ...] = ()
     offline: tuple[str, ...] = ()
     leader: str = ""
+    lagging: tuple[tuple[str, int], ...] = ()
+    """The servers that answer but stayed behind between two samples, with the number of entries that they lack."""
 
 
 class Subscription(NamedTuple):
@@ -83,6 +103,8 @@ class Subscription(NamedTuple):
     client: str
     subject: bytes
     queue: bytes
+    is_leaf_node: bool = False
+    """Whether the subscription stands for a client or a stream behind a leaf node connection."""
 
 
 class Unacked(NamedTuple):
@@ -122,6 +144,8 @@ class ConsumerFacts:
     is_stalled: bool | None = None
     """Whether a flow control request is unanswered, or None if the source cannot tell."""
     unacked: Unacked | None = None
+    earlier: ConsumerFacts | None = None
+    """An earlier sample of the same consumer, from which rates follow."""
 
     @cached_property
     def filters(self) -> list[bytes]:
@@ -225,6 +249,35 @@ class Facts(ABC):
     def has_lost_jetstream(self) -> bool:
         """Return whether JetStream runs on no server."""
         return False
+
+    command_start = "nats"
+    """The start of a ``nats`` command that reaches the examined server, or an empty string if there is none."""
+    domain = ""
+    """The JetStream domain that is examined."""
+
+    def sample_consumers(self, _streams: list[StreamFacts]) -> None:
+        """Read the consumers of several streams at once, and read those again whose rates matter."""
+        return
+
+    def explain_silent_servers(self) -> Decision | None:
+        """Return the finding that servers do not answer. A test server reports the injected fault instead."""
+        return None
+
+    def probe_origin(self, _api: str, _name: str) -> OriginProbe:
+        """Ask the JetStream API with the prefix ``api`` for a stream."""
+        return OriginProbe.UNKNOWN
+
+    def count_clients_at(self, _time: Nanos) -> ClientCounts | None:
+        """Count the subscribers that were connected at a time, or return None if they are not all visible."""
+        return None
+
+    def can_see_all_subscriptions(self) -> bool:
+        """Return whether ``list_subscriptions`` is complete for the examined domain."""
+        return True
+
+    def may_publish(self, _subject: bytes) -> bool:
+        """Return false if the login of the examination is known to lack the permission to publish on a subject."""
+        return True
 
     def is_connection_closed(self, _connection: ClientKey | None) -> bool:
         """Return whether a connection is known to have closed."""

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import shlex
+from typing import Final
 
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.rules.facts import ConsumerFacts, StreamFacts
+
+_HISTORY_MAX: Final = 64
+"""Client libraries refuse a bucket with a longer history."""
 
 
 def format_command(action: str, names: list[str], *flags: str) -> str:
@@ -38,8 +42,10 @@ def stream_fix_command(cause: str, stream: StreamFacts) -> str:
     """Return the command for a cause that lies in a stream's settings, or an empty string."""
     config = stream.config
     if cause == "delete_markers":
-        return format_command("kv compact", [config.name.removeprefix("KV_")])
+        return format_command("kv compact", [config.name[3:]]) if config.name.startswith("KV_") else ""
     per_subject = _format_doubled_limit("--max-msgs-per-subject", config.max_msgs_per_subject)
+    if config.name.startswith("KV_") and 2 * config.max_msgs_per_subject > _HISTORY_MAX:
+        per_subject = f"--max-msgs-per-subject={_HISTORY_MAX}" if config.max_msgs_per_subject < _HISTORY_MAX else ""
     max_age = format_duration(max(2 * config.max_age, 3600 * SECOND))
     flag = {
         "removed_by_max_age": f"--max-age={max_age}" if config.max_age > 0 else "",
@@ -80,3 +86,14 @@ def consumer_fix_command(cause: str, stream: StreamFacts, consumer: ConsumerFact
     }.get(cause)
     # The ``nats`` command edits only durable consumers.
     return format_command("consumer edit", names, flag) if flag and config.durable_name else ""
+
+
+def describe_command_risk(cause: str, consumer: ConsumerFacts | None) -> str:
+    """Return a warning if the command for a cause can remove messages or give up their order."""
+    if cause == "max_ack_pending" and consumer is not None and consumer.config.max_ack_pending == 1:
+        return "This gives up ordering: with more than one unacknowledged message, a later one can be processed first."
+    return {
+        "delete_markers": "This removes messages: the delete markers, and the history of the deleted keys.",
+        "pinned": "This can give up ordering: another client takes over while the pinned one may still hold messages.",
+        "started_later": "The new consumer also delivers the messages that the application has already processed.",
+    }.get(cause, "")

@@ -6,7 +6,7 @@ import json
 import re
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 from typing import Final, NamedTuple, final
@@ -14,10 +14,11 @@ from typing import Final, NamedTuple, final
 from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
 from refjs.core.types.time_text import format_time
 from refjs.core.wire import headers
+from refjs.explain.rules.effects import group_problems
 from refjs.explain.rules.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
 from refjs.explain.rules.phrases import client_label, printable
 from refjs.explain.rules.problems import dedupe_and_add_fix_commands, find_problems
-from refjs.explain.rules.record import Decision
+from refjs.explain.rules.record import Decision, list_with_effects
 from refjs.explain.rules.recorded_facts import RecordedFacts
 from refjs.explain.rules.recorder import Recorder
 
@@ -26,6 +27,8 @@ LISTED_MAX: Final = 200
 MESSAGES_MAX: Final = 25
 _REVISIONS_MAX: Final = 64
 """The longest history that a bucket can have."""
+_JSON_BYTES_MAX: Final = 16 << 10
+_JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[^\s"]')
 _SECRET_NAME: Final = re.compile(r"auth|token|secret|pass|pwd|key|cred|cookie|session|jwt|sig|seed", re.IGNORECASE)
 _SECRET_VALUE: Final = re.compile(r"\b(?i:bearer|basic) |eyJ|://[^/ ]*@|-----BEGIN|\bS[A-Z2-7]{57}")
 
@@ -76,7 +79,9 @@ class Overview:
         streams, problems = self._streams_and_problems
         listed = [each for each in streams if selection.find_stream.lower() in each.config.name.lower()]
         found: dict[str, object] = {
-            "problems": [each.to_json() for each in problems[:LISTED_MAX]],
+            "problems": list_with_effects(
+                [replace(each, effects=each.effects[:LISTED_MAX]) for each in problems[:LISTED_MAX]]
+            ),
             "problem_count": len(problems),
             "placement": _describe_placement(streams),
             "offline_streams": [each.config.name for each in streams if each.outage],
@@ -95,11 +100,11 @@ class Overview:
     def _streams_and_problems(self) -> tuple[list[StreamFacts], list[Decision]]:
         facts = self.facts
         try:
-            return [
-                each for account in facts.jetstream_accounts() for each in facts.list_streams(account)
-            ], find_problems(facts)
+            streams = [each for account in facts.jetstream_accounts() for each in facts.list_streams(account)]
+            found = find_problems(facts)
         except UnseenError:
-            return [], dedupe_and_add_fix_commands(facts, facts.server_conditions())
+            streams, found = [], dedupe_and_add_fix_commands(facts, facts.server_conditions())
+        return streams, group_problems(facts, found)
 
     def _find_stream(self, selection: Selection) -> StreamFacts | None:
         accounts = [
@@ -117,7 +122,9 @@ class Overview:
                 found["consumer_config"] = self._describe_config(consumer_config_json(consumer.config, None))
         with suppress(UnseenError):
             if selection.seq and stream.is_readable:
-                found["message"] = self._describe_message(selection.seq, stream.get_message(selection.seq))
+                message = stream.get_message(selection.seq)
+                lines = _indent_json(message.payload) if message and self.shows_payloads else []
+                found["message"] = self._describe_message(selection.seq, message) | ({"json": lines} if lines else {})
         with suppress(UnseenError):
             if stream.config.name.startswith("KV_") and stream.is_readable:
                 keys = [
@@ -163,6 +170,25 @@ class Overview:
     def _mask_secret(self, name: str, value: str) -> str:
         is_secret = _SECRET_NAME.search(name) or _SECRET_VALUE.search(value)
         return "(hidden)" if is_secret and not self.shows_secrets else value
+
+
+def _indent_json(payload: bytes) -> list[str]:
+    """Return the lines of a JSON payload, or none for another payload. Numbers and repeated keys stay as they are."""
+    try:
+        if len(payload) > _JSON_BYTES_MAX or not isinstance(json.loads(text := payload.decode()), dict | list):
+            return []
+    except (ValueError, RecursionError):
+        return []
+    lines, depth = [""], 0
+    for token in _JSON_TOKEN.findall(text):
+        if token in ("}", "]"):
+            depth -= 1
+            lines.append("  " * depth)
+        lines[-1] += ": " if token == ":" else token  # noqa: S105 - a token of JSON
+        if token in ("{", "[", ","):
+            depth += token != ","  # noqa: S105
+            lines.append("  " * depth)
+    return lines
 
 
 def _subjects_by_kv_key(bucket: StreamFacts) -> dict[str, bytes]:

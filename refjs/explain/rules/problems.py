@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from refjs.core.types.units import Seq
-from refjs.explain.rules import about_publishes, about_removals, about_repeats, about_streams, fixes
+from refjs.explain.rules import about_publishes, about_removals, about_repeats, about_streams, fixes, stream_kinds
 from refjs.explain.rules.about_blockers import PATIENCE
 from refjs.explain.rules.about_consumers import ConsumerState
 from refjs.explain.rules.about_subjects import explain_subject
@@ -21,10 +21,11 @@ _CONSUMERS_MAX: Final = 50
 
 def find_problems(facts: Facts) -> list[Decision]:
     """Return the warnings and the critical conditions of all visible accounts, worst first."""
+    streams = [each for account in facts.jetstream_accounts() for each in facts.list_streams(account)]
+    facts.sample_consumers(streams)
     found = [*facts.server_conditions(), *facts.record.warnings.values()]
-    for account in facts.jetstream_accounts():
-        for stream in facts.list_streams(account):
-            found += find_stream_problems(facts, stream)
+    for stream in streams:
+        found += find_stream_problems(facts, stream)
     return sorted(
         dedupe_and_add_fix_commands(facts, [each for each in found if each.severity]), key=lambda each: -each.severity
     )
@@ -107,21 +108,25 @@ def tag_findings_with_stream(stream: StreamFacts, found: list[Decision]) -> list
 
 
 def dedupe_and_add_fix_commands(facts: Facts, found: list[Decision]) -> list[Decision]:
-    """Drop repeated findings, and give the others a time and the command that removes their cause."""
+    """Drop repeated findings, and give the others a time, advice that fits their stream, and a command."""
     distinct: dict[tuple[str, str], Decision] = {}
     for each in found:
         key = (each.text, each.stream if each.consumer else "")
         if key not in distinct:
-            distinct[key] = replace(
-                each, at=each.at or facts.now(), command=each.command or _find_fix_command(facts, each)
-            )
+            advised = distinct[key] = replace(each, at=each.at or facts.now())
+            with suppress(UnseenError):
+                _add_advice(facts, advised)
+            if advised.command:
+                advised.command = facts.command_start and facts.command_start + advised.command.removeprefix("nats")
     return list(distinct.values())
 
 
-def _find_fix_command(facts: Facts, finding: Decision) -> str:
-    with suppress(UnseenError):
-        if finding.stream and (stream := facts.stream(finding.account, finding.stream)) is not None:
-            consumer = stream.consumers.get(finding.consumer) if finding.consumer else None
-            own = "" if consumer is None else fixes.consumer_fix_command(finding.cause, stream, consumer)
-            return own or fixes.stream_fix_command(finding.cause, stream)
-    return ""
+def _add_advice(facts: Facts, finding: Decision) -> None:
+    if not finding.stream or (stream := facts.stream(finding.account, finding.stream)) is None:
+        return
+    finding.change = finding.change and stream_kinds.fit_advice_to_stream(finding, stream.config)
+    consumer = stream.consumers.get(finding.consumer) if finding.consumer else None
+    own = "" if consumer is None else fixes.consumer_fix_command(finding.cause, stream, consumer)
+    finding.command = finding.command or own or fixes.stream_fix_command(finding.cause, stream)
+    if finding.command:
+        finding.caution = finding.caution or fixes.describe_command_risk(finding.cause, consumer)

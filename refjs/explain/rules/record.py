@@ -71,6 +71,12 @@ class Decision:
     """The severity, if it differs from the usual severity of the cause."""
     config: ConsumerConfig | None = None
     """The configuration of a consumer that was created."""
+    caution: str = ""
+    """What is lost by running ``command`` or by following ``change``."""
+    servers: tuple[str, ...] = ()
+    root: Decision | None = None
+    """The cause of this finding, if the rule that made the finding knows it."""
+    effects: tuple[Decision, ...] = ()
 
     @property
     def severity(self) -> Severity:
@@ -100,6 +106,8 @@ class Decision:
             "rule": self.rule,
             "change": self.change,
             "command": self.command,
+            "caution": self.caution,
+            "servers": list(self.servers),
             "severity": self.severity.name.lower(),
             "basis": "inferred" if self.is_inferred else "seen",
             "evidence": self.evidence,
@@ -111,6 +119,15 @@ class Decision:
             "count": self.count if self.count > 1 else 0,
         }
         return {name: value for name, value in fields.items() if value}
+
+
+def list_with_effects(found: list[Decision]) -> list[dict[str, object]]:
+    """Return the findings as JSON. Each is followed by its effects, whose field ``effect_of`` holds its index."""
+    listed: list[dict[str, object]] = []
+    for each in found:
+        index = len(listed)
+        listed += [each.to_json(), *(effect.to_json() | {"effect_of": index} for effect in each.effects)]
+    return listed
 
 
 def decisions_since_creation(past: list[Decision], causes: tuple[str, ...] = _CREATED) -> list[Decision]:

@@ -57,6 +57,7 @@ OFFERS: Final = {
     "sim": ("ctl", "models", "oracle", "sim", "conform", "explain"),
     "campaign": ("ctl", "models", "oracle", "sim", "conform", "explain"),
     "conform": ("ctl", "models", "oracle", "conform", "explain"),
+    "explain": ("ctl", "models", "oracle", "serve", "install-nats-server", "conform", "explain"),
     "notebooks": ("ctl", "models", "oracle", "sim", "conform", "explain"),
     "demo": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
     "all": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),

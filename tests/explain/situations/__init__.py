@@ -1,0 +1,1 @@
+"""Generated outages and misconfigurations on nats-server processes, and the judge of what ``refjs explain`` says."""

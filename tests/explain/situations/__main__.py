@@ -1,0 +1,80 @@
+"""Judges ``refjs explain`` on generated situations: ``python -m tests.explain.situations --seed 1``."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import sys
+import textwrap
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from refjs.core.types.profile import DEFAULT
+from tests.explain.situations.faults import FAULTS, Kind, healthy
+from tests.explain.situations.judge import play
+from tests.tools.released_binaries import fetch
+
+_SHARE_RIGHT = 0.9
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=60, help="the number of situations with a fault")
+    parser.add_argument("--healthy", type=int, default=20, help="the number of healthy situations")
+    parser.add_argument("--kind", action="append", choices=[each.__name__ for each in FAULTS], help="only this fault")
+    parser.add_argument("--release", action="append", help=f"default: 2.10.26, 2.12.8 and {DEFAULT.release}, in turn")
+    parser.add_argument("--binaries", type=Path, default=Path("build/releases"), help="the folder for the servers")
+    parser.add_argument("--jobs", type=int, default=12, help="the number of situations that run at once")
+    parser.add_argument("--verbose", action="store_true", help="also print the reports that are right")
+    return parser.parse_args()
+
+
+async def judge_all(args: argparse.Namespace, binaries: dict[str, Path]) -> bool:
+    """Print a line for each situation. Return whether nine in ten faults were found, and no healthy one had a problem."""
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(2 * args.jobs))
+    slots, right = asyncio.Semaphore(args.jobs), Counter[str]()
+    kinds = [each for each in FAULTS if not args.kind or each.__name__ in args.kind]
+
+    async def judge(kind: Kind, seed: int) -> None:
+        release = sorted(binaries)[seed % len(binaries)]
+        label = f"seed {seed}, {release}, {kind.__name__}"
+        try:
+            async with slots:
+                verdict = await play(kind, seed, binaries[release])
+        except Exception as error:  # noqa: BLE001 - it counts as a miss, and the other situations go on
+            print(f"ERROR {label}: {error!r}", flush=True)
+            return
+        count = len(verdict.report.answer.reasons)
+        right["healthy" if kind is healthy else "faults"] += verdict.is_right
+        right["alone"] += verdict.is_right and count == 1
+        named = f", named after {verdict.seconds_to_name:.1f} s" if verdict.seconds_to_name else ""
+        print(
+            f"{'right' if verdict.is_right else 'WRONG'} {label}: {count} reported after {verdict.seconds:.1f} s{named}"
+        )
+        if args.verbose or not verdict.is_right:
+            print(textwrap.indent(f"Injected: {verdict.injected}\n{verdict.report}", "    "))
+        sys.stdout.flush()
+
+    middle = args.seed + args.seeds
+    jobs = [judge(kinds[seed % len(kinds)], seed) for seed in range(args.seed, middle)]
+    await asyncio.gather(*jobs, *(judge(healthy, seed) for seed in range(middle, middle + args.healthy)))
+    print(f"The first problem was the injected cause in {right['faults']} of {args.seeds} situations.")
+    print(f"It was the only finding in {right['alone']}.")
+    print(f"There was no problem in {right['healthy']} of {args.healthy} healthy situations.")
+    return right["faults"] >= _SHARE_RIGHT * args.seeds and right["healthy"] == args.healthy
+
+
+def main() -> int:
+    args = parse_arguments()
+    releases = args.release or ["2.10.26", "2.12.8", DEFAULT.release]
+    binaries = fetch(args.binaries.absolute(), releases)
+    if missing := [each for each in releases if each not in binaries]:
+        print(f"nats-server {missing[0]} is not available. Choose the releases with --release.", file=sys.stderr)
+        return 2
+    return 0 if asyncio.run(judge_all(args, binaries)) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
