@@ -24,8 +24,9 @@ def run(module: ModuleType, words: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="refjs")
     module.add_parser(parser.add_subparsers(dest="command", required=True))
     report = getattr(module, "report_wrong_usage", lambda _words, _problem: None)
+    complaint = StringIO()
     try:
-        with redirect_stderr(complaint := StringIO()):
+        with redirect_stderr(complaint):
             parsed, unknown = parser.parse_known_args(words)
     except SystemExit as ended:  # argparse has already printed the error or the help text.
         if ended.code == WRONG_USAGE:

@@ -86,10 +86,10 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
     about = "A secret can also be given as env://NAME, file://PATH, op://ITEM, nsc://USER or data:;base64,TEXT."
     add = parser.add_argument_group("further settings of the nats command", about).add_argument
     add("--jwt", dest="user_jwt", metavar="JWT", help="log in with this user JWT")
-    add("--seed", dest="user_seed", metavar="SEED", help="the nkey seed for --jwt")
-    add("--socks-proxy", metavar="URL", help="connect through this SOCKS5 proxy")
+    add("--jwt-seed", dest="user_seed", metavar="NKEY", help="the nkey seed for --jwt (--seed in the nats command)")
+    add("--socks-proxy", metavar="PROXY", help="connect through this SOCKS5 proxy")
     add("--no-context", action="store_true", help="ignore the selected context")
-    newer = ("--format", "--js-event-prefix", "--jwt", "--seed", "--socks-proxy", "--no-context")
+    newer = ("--format", "--js-event-prefix", "--jwt", "--jwt-seed", "--socks-proxy", "--no-context")
     vocabulary.keep_abbreviations(parser, "--server", *newer)
 
 

@@ -153,8 +153,8 @@ def test_streams_on_a_stopped_server_are_reported() -> None:
         url = next(each.url for name, each in cluster.servers.items() if name != lost)
         await asyncio.sleep(15)
 
-        found = [(each["stream"], each["cause"]) for each in (await explain(url))["reasons"]]
-        assert found == [("one", "replicas_down"), ("three", "replica_offline")]
+        found = [(each.get("stream"), each["cause"]) for each in (await explain(url))["reasons"]]
+        assert found == [(None, "server_down"), ("one", "replicas_down"), ("three", "replica_offline")]
         assert (await explain(url, "--stream", "one"))["status"] == "critical"
 
     with ClusterProcesses(RealServer, 3) as cluster:
@@ -175,7 +175,7 @@ def test_consumer_without_acks_is_critical_on_nats_server() -> None:
                 await reader.next_msg(60)
             report = await explain(url, "--monitor", monitor)
         assert (report["status"], report["unseen"]) == ("critical", [])
-        assert [each["cause"] for each in report["reasons"]] == ["max_ack_pending", "never_acked"]
+        assert [each["cause"] for each in report["reasons"]] == ["never_acked", "max_ack_pending"]
 
     (port,) = free_ports(1)
     with RealServer("-m", str(port)) as server:

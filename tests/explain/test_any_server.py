@@ -217,7 +217,9 @@ def test_stuck_consumer_on_the_second_page_is_found_at_the_given_rate(scene: Sce
     report = remote.ask()
 
     assert (report.exit_code, report.scope) == (2, "1 stream and 257 consumers")
-    assert report.answer.reasons[0].command == "nats consumer edit S C --max-pending=2"
+    (problem,) = report.answer.reasons
+    assert (problem.consumer, problem.cause) == ("C", "never_acked")
+    assert [(each.cause, each.command) for each in problem.effects][:1] == [("max_ack_pending", "")]
     assert scene.server.now - start >= (remote.sent.count(b"PUB ") - 1) * SECOND
 
 
@@ -229,7 +231,7 @@ def test_consumer_that_acks_at_its_limit_is_not_a_problem(scene: Scene) -> None:
     consume(scene)
     scene.app.pull(2)
 
-    assert str(Remote(scene).ask()) == "OK: nothing is unusual in 1 stream and 1 consumer."
+    assert str(Remote(scene).ask()).startswith("OK: nothing is unusual in 1 stream and 1 consumer.\n")
 
 
 def test_consumer_that_a_nak_loop_blocks_is_critical(scene: Scene) -> None:

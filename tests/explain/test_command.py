@@ -11,6 +11,7 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.control import LocalHub
+from refjs.support.processes.ports import reserve_port
 
 CONFIG = """
 accounts { A { jetstream: enabled, users: [{user: a, password: hunter2}] }, SYS { users: [{user: s, password: s}] } }
@@ -35,13 +36,15 @@ def test_selected_context_supplies_the_login_and_a_flag_overrides_it(
         assert main(["explain", "--timeout", "1m", "--password", "hunter3"]) == 3
 
     out, err = capsys.readouterr()
-    assert out == "OK: nothing is unusual in 0 streams and 0 consumers.\n"
+    assert out.startswith("OK: nothing is unusual in 0 streams and 0 consumers.\n")
     assert "Authorization Violation" in err
-    assert "hunter" not in err
+    assert "hunter" not in out + err
 
 
 @pytest.mark.parametrize(
-    "content", [b"", b"[]", b"\xff\xfe\x00", b'{"url": 1}', b'{"url": "x", "nsc": "y"}', b"[" * 9999], ids=range(6)
+    "content",
+    [b"", b"[]", b"\xff\xfe\x00", b'{"url": 1}', b'{"url": "x", "windows_cert_store": "y"}', b"[" * 9999],
+    ids=range(6),
 )
 def test_invalid_context_gets_one_line_and_exit_code_3(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], content: bytes
@@ -72,3 +75,28 @@ def test_missing_pull_request_after_a_failover_is_explained_by_the_new_leader() 
         server.advance("5s")
 
         assert server.explain(consumer="C")["reasons"][0]["cause"] == "leader_changed"
+
+
+@pytest.mark.parametrize(
+    ("flags", "exit_code", "line"),
+    [
+        ("", 3, ""),
+        ("--format nagios", 2, "JETSTREAM CRITICAL - Cannot connect to 127.0.0.1:"),
+        ("--format nagios --seq x", 3, "JETSTREAM UNKNOWN - argument --seq: must be"),
+        ("--format=nagios --what", 3, "JETSTREAM UNKNOWN - an argument is unknown"),
+        ("--format nagios --payloads", 3, "JETSTREAM UNKNOWN - --payloads needs --web."),
+        ("--seq x", 2, ""),
+        ("--format prometheus", 0, "# HELP refjs_explain_up"),
+    ],
+)
+def test_dead_server_and_bad_flags_follow_the_conventions_of_each_format(
+    capsys: pytest.CaptureFixture[str], flags: str, exit_code: int, line: str
+) -> None:
+    """Nagios has the two exit codes the other way round, and Prometheus gets a metric instead."""
+    with reserve_port() as closed:
+        url = f"nats://127.0.0.1:{closed.getsockname()[1]}"
+        assert main(["explain", "--no-context", "-s", url, *flags.split()]) == exit_code
+
+    out = capsys.readouterr().out
+    assert out.startswith(line)
+    assert ("\nrefjs_explain_up 0\n" in out) == ("prometheus" in flags)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -12,7 +13,8 @@ import nats
 import pytest
 
 from refjs.control import Control, LocalHub
-from refjs.testing.peer import RealServer
+from refjs.testing import ClusterProcesses, RealServer
+from tests.explain.situations.deployment import retry
 from tests.support.browser import Browser, browser
 from tests.support.toolchains import BUILD
 from tests.support.web_page import fill_bucket, serve_page
@@ -167,4 +169,44 @@ def test_page_for_nats_server_hides_secrets_and_survives_a_restart(chromium: Bro
             chromium.wait_for("document.getElementById('status').textContent === ''")
             press(chromium, "ORDERS")
             expect(chromium, "messages", "orders.<b>")
+    assert chromium.errors == []
+
+
+async def fill_with_problems(url: str) -> None:
+    """Create nine full streams, and a stream with long subjects, JSON, and a name that overrides the text direction."""
+    client = await nats.connect(url)
+    js = client.jetstream()
+    await retry(lambda: js.add_stream(name="LOG\u202eGOL", subjects=["log.>"], num_replicas=3))
+    for number in range(25):
+        payload = json.dumps({"order": number, "items": ["tea"] * 30}).encode()
+        await js.publish("log.warehouse.amsterdam.shipments.dispatched", payload, headers={"Trace": "t", "Span": "s"})
+    for name in (f"FULL{number}" for number in range(9)):
+        await js.add_stream(name=name, max_msgs=1, discard="new", num_replicas=3)
+        await js.publish(name)
+    await client.close()
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+def test_page_names_a_killed_server_within_ten_seconds_and_shows_all_problems_at_once(chromium: Browser) -> None:
+    """A message takes one line, JSON is indented, and a direction override is shown as an escape."""
+    with ClusterProcesses(RealServer, 3) as cluster:
+        asyncio.run(fill_with_problems(cluster.urls[0]))
+        with serve_page(cluster.urls[0], "--stream", "LOG\u202eGOL", "--seq", "25", "--payloads") as address:
+            chromium.open(address)
+            expect(chromium, "streams", "LOG\\u202eGOL")
+            expect(chromium, "details", '"order": 24,\n')
+            assert chromium.ask("document.getElementById('messages').offsetHeight < 900")
+            cluster.servers["n2"].kill()
+            began = time.monotonic()
+            expect(chromium, "cluster", "offline")
+            seconds = time.monotonic() - began
+            print(f"The page named the server after {seconds:.1f} s.")
+            expect(chromium, "problems", "effects")
+            chromium.picture(BUILD / "page-server-down.png")
+            lines = "[...document.querySelectorAll('#problems summary')]"
+            assert "n2" in str(chromium.ask(f"{lines}[0].textContent"))
+            assert chromium.ask(f"{lines}.every((each) => each.getBoundingClientRect().bottom < 600)")
+            chromium.visit("about:blank")
+    assert seconds < 10
     assert chromium.errors == []

@@ -1,6 +1,6 @@
 // Polls the server, and operates the controls of a test server. `refjs explain --web` serves the same page read-only.
 
-import { byId, dateTime, decisions, draw, element, formatDuration, formatTime, link, note, table } from "./elements.js";
+import { byId, dateTime, decisions, draw, element, escapeText, formatDuration, formatTime, link, note, table } from "./elements.js";
 import * as regions from "./regions.js";
 import { changeSelection, pick, readSelection, select, selectServer, takeToken } from "./selection.js";
 
@@ -61,7 +61,8 @@ async function refreshHeader(selection) {
   );
 }
 
-function say(text, isError = false) {
+function say(message, isError = false) {
+  const text = message.split("\n").map(escapeText).join("\n");
   byId("status").className = isError ? "error" : "";
   if (byId("status").textContent !== text) byId("status").textContent = text;
 }
@@ -84,6 +85,7 @@ async function refresh() {
     if (turn !== latest) return;
     const now = `${formatTime(overview.now)} UTC`;
     byId("now").textContent = status ? now : `Examined at ${now}, every ${formatDuration(overview.interval * 1000)}`;
+    byId("examined").textContent = escapeText(overview.examined ?? "").replaceAll("`", "");
     document.title = (overview.problem_count ? `(${overview.problem_count}) ` : "") + byId("title").textContent;
     if (status) drawControls(status, ...lists);
     regions.drawProblems(overview, suspects?.problems ?? []);

@@ -1,7 +1,8 @@
 // Draws the regions that a test server and any other server have in common.
 
 import {
-  byId, code, dateTime, decisions, draw, element, heading, link, note, prose, settings, table, tag, timeline,
+  byId, code, dateTime, decisions, draw, element, escapeText, heading, link, nestEffects, note, problemList, prose,
+  settings, subject, table, tag, timeline,
 } from "./elements.js";
 import { changeSelection, pick, select } from "./selection.js";
 
@@ -11,6 +12,10 @@ const noteRest = (list, count, noun) =>
   count > list.length ? note(`These are the first ${list.length} of ${count} ${noun}.`) : "";
 const listHeaders = ({ headers }) => headers.map(([name, value]) => element("div", "", code(`${name}: ${value}`)));
 const showPayload = (each) => ("payload" in each ? code(each.payload) : element("span", "muted", `${each.size} bytes`));
+const oneLine = (...children) => element("div", "one-line", ...children);
+// The explanation of a message shows all of it.
+const summarize = (each) =>
+  oneLine(showPayload(each), ...each.headers.map(([name, value]) => element("code", "muted", ` ${name}: ${value}`)));
 // A current condition has the time of the request, which alone is no reason to redraw.
 const omitTimes = (list) => list?.map(({ time, ...rest }) => rest);
 
@@ -23,9 +28,10 @@ function findSeverity(problems, stream, consumer) {
 const showMark = (thing, severity) => (thing.offline ? offline() : severity ? tag(severity) : "");
 
 // A test is too short for most conditions to become warnings, so a test server adds its `suspects`.
-export function drawProblems({ problems, problem_count: count, unseen = [], partial }, suspects) {
+export function drawProblems({ problems, problem_count: count, unseen = [], partial, not_examined: gaps = [] }, suspects) {
   const isNew = (each) => !problems.some((other) => ["cause", "stream", "consumer"].every((key) => other[key] === each[key]));
-  const all = [...problems, ...suspects.filter((each) => each.change && isNew(each))];
+  const causes = nestEffects(problems);
+  const all = [...causes, ...suspects.filter((each) => each.change && isNew(each))];
   const lead = (each) => {
     const name = [each.stream, each.consumer].filter(Boolean).join(" > ");
     const open = () => select({ ...pick(each, "stream", "account", "consumer"), symptom: "" });
@@ -33,10 +39,11 @@ export function drawProblems({ problems, problem_count: count, unseen = [], part
   };
   const verdict = partial ? [tag("unknown", "warning"), " The examination is incomplete."] : [tag("ok", "good"), " Nothing is unusual."];
   byId("problems-title").textContent = all.length ? `Problems (${Math.max(count, all.length)})` : "Problems";
-  draw("problems", [omitTimes(all), count, unseen], () => [
-    all.length ? decisions(all, lead) : element("p", "", ...verdict),
-    noteRest(problems, count, "problems"),
+  draw("problems", [omitTimes(problems), all.length, omitTimes(suspects), count, unseen], () => [
+    all.length ? problemList(all, lead) : element("p", "", ...verdict),
+    noteRest(causes, count, "problems"),
     ...unseen.map((each) => element("p", "muted", ...prose(each))),
+    ...(all.length ? [] : gaps).map((each) => element("p", "muted", "Not examined: ", ...prose(each))),
   ]);
 }
 
@@ -71,7 +78,7 @@ export function drawStreams({ streams, stream_count: count, selected, problems, 
         : element("div", "", peer, peer === each.leader && !each.offline ? " (leader)" : "");
     return [
       [name, hasAccounts ? ` in ${each.account} ` : " ", showMark(each, marks[index])],
-      code(each.subjects.join(" ")),
+      each.subjects.flatMap((text) => [subject(text), " "]),
       ...(placement.length ? [each.peers.map(showPeer)] : []),
       ...[each.messages ?? "unknown", each.bytes ?? "unknown"],
     ];
@@ -86,7 +93,7 @@ export function drawStreams({ streams, stream_count: count, selected, problems, 
 export function drawStream({ selected: stream, messages, problems }, selection) {
   byId("stream").hidden = !stream;
   if (!stream) return;
-  byId("stream-title").replaceChildren(`Stream ${stream.name} `, showMark(stream));
+  byId("stream-title").replaceChildren(escapeText(`Stream ${stream.name} `), showMark(stream));
   drawConsumers(stream, problems, selection);
   drawKeys(stream, selection);
   drawMessages(stream, messages, selection);
@@ -114,7 +121,7 @@ function drawKeys(stream, selection) {
   const isMarker = ([name, value]) => name === "Nats-Marker-Reason" || (name === "KV-Operation" && value !== "PUT");
   const row = (each) => [
     link(each.key, each.key, () => select({ ...placeOf(stream), key: each.key, seq: each.seq }), each.key === selection.key),
-    ...[each.seq, dateTime(each.time), each.headers.some(isMarker) ? tag("deleted") : showPayload(each)],
+    ...[each.seq, dateTime(each.time), each.headers.some(isMarker) ? tag("deleted") : oneLine(showPayload(each))],
   ];
   draw("keys", [selection, stream.keys, stream.key_count], () => {
     if (!stream.keys) return [];
@@ -129,13 +136,13 @@ function drawMessages(stream, messages, selection) {
     link(`${each.seq}`, `${each.seq}`, () => select({ ...placeOf(stream), key, seq: each.seq }), each.seq === seq),
     ...(each.removed
       ? ["", element("span", "muted", "not in the stream"), ""]
-      : [dateTime(each.time), code(each.subject), [element("div", "muted", ...listHeaders(each)), showPayload(each)]]),
+      : [dateTime(each.time), subject(each.subject), summarize(each)]),
   ];
   const oldest = messages.at(-1)?.seq ?? 0;
   const otherwise = stream.messages === 0 ? "This stream has no messages." : "No message could be read.";
   draw("messages", [selection, messages, otherwise], () => [
     heading(key ? `Revisions of ${key}` : "Messages"),
-    table(["Sequence", "Stored at", "Subject", "Headers and payload"], messages.map(row), otherwise),
+    table(["Sequence", "Stored at", "Subject", "Payload and headers"], messages.map(row), otherwise),
     element(
       "p",
       "",
@@ -172,6 +179,11 @@ export function drawAnswer(answer, selection) {
   });
 }
 
+function showWholePayload(message) {
+  if (message.json) return element("pre", "", ...message.json.map((line) => element("div", "", code(line))));
+  return "payload" in message ? code(message.payload) : note("Start refjs explain with --payloads to see it.");
+}
+
 export function drawDetails({ selected }, selection) {
   const message = selected?.message;
   const config = !selection.seq && selected?.[selection.consumer ? "consumer_config" : "config"];
@@ -181,7 +193,7 @@ export function drawDetails({ selected }, selection) {
     return [
       ...[heading("Headers"), ...(message.headers.length ? listHeaders(message) : [note("The message has no headers.")])],
       heading(`Payload (${message.size} bytes)`),
-      "payload" in message ? code(message.payload) : note("Start refjs explain with --payloads to see it."),
+      showWholePayload(message),
     ];
   });
 }

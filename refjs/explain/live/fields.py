@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from dataclasses import replace
 from functools import lru_cache
 from typing import Final, final
@@ -16,6 +17,7 @@ from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import Nanos
 
 _NUMBER_LIMIT: Final = 1 << 64
+_UTC_TIME: Final = re.compile(r"(.{19})\.([0-9]{1,9})Z")
 
 
 @final
@@ -49,10 +51,11 @@ class Fields:
 
     def get_timestamp(self, name: str) -> Nanos:
         """Return a time, or 0 for Go's zero time."""
-        try:
-            return max(parse_time(value), 0) if (value := self.get_string(name)) else 0
-        except TimeTextError:
-            return 0
+        value = self.get_string(name)
+        # The general parser is slow, so it sees each second of the usual format only once.
+        usual = _UTC_TIME.fullmatch(value)
+        time = _parse_time_or_zero(f"{usual[1]}Z" if usual else value)
+        return time + int(usual[2].ljust(9, "0")) if usual and time else time
 
     def get_base64_bytes(self, name: str) -> bytes:
         """Return the bytes of a base64 string."""
@@ -72,15 +75,29 @@ class Fields:
 
     def as_stream_config(self) -> StreamConfig | None:
         """Return the object as a stream's configuration, or None if a known field has an unknown value."""
-        record = decode_leniently(json.dumps(self.raw).encode(), STREAM_CONFIG)
-        return None if isinstance(record, str) or not self else stream_config_of(record)
+        # Decoding is slow, and the streams of a large account differ mostly in their names and subjects.
+        config = _decode_stream_config(json.dumps(self.raw | {"name": "S", "subjects": []})) if self else None
+        return config and replace(config, name=self.get_string("name"), subjects=self.get_strings("subjects"))
 
     def as_consumer_config(self) -> ConsumerConfig | None:
         """Return the object as a consumer's configuration, or None if a known field has an unknown value."""
-        # Decoding is slow, and the consumers of a large account differ mostly in their names.
         names = {key: name for key in ("name", "durable_name") if (name := self.get_string(key))}
         config = _decode_consumer_config(json.dumps(self.raw | dict.fromkeys(names, "C"))) if self else None
         return config and replace(config, name=names.get("name", ""), durable_name=names.get("durable_name", ""))
+
+
+@lru_cache(4096)
+def _parse_time_or_zero(text: str) -> Nanos:
+    try:
+        return max(parse_time(text), 0) if text else 0
+    except TimeTextError:
+        return 0
+
+
+@lru_cache(256)
+def _decode_stream_config(text: str) -> StreamConfig | None:
+    record = decode_leniently(text.encode(), STREAM_CONFIG)
+    return None if isinstance(record, str) else stream_config_of(record)
 
 
 @lru_cache(256)

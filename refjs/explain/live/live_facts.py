@@ -122,7 +122,7 @@ class LiveFacts(Facts):
         try:
             if isinstance(response, RequestError):
                 raise response
-            response = self.reader.request(kind, *names, **body) if response is None else response
+            response = self.reader.request(kind, *names, api="", **body) if response is None else response
         except RequestError as error:
             self._failures[kind] += _TIMEOUT_WEIGHT if isinstance(error, NoResponseError) else 1
             raise self.record_unavailable_fact(what, error, is_essential=is_essential) from None

@@ -42,7 +42,10 @@ class Monitoring(NamedTuple):
     def read_login(self) -> Fields:
         """Return the account and the permissions of the login, as far as the server tells."""
         with suppress(RequestError):
-            return self.own.request(Read.USER)["data"]
+            # Other servers may answer too, but only the connection's own knows its permissions.
+            name = self.own.info.get_string("server_name")
+            responses = self.own.request_from_all_servers(Read.USER, {name})
+            return max(responses, key=lambda each: each["server"].get_string("name") == name)["data"]
         return Fields()
 
 

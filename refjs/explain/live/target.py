@@ -126,7 +126,7 @@ def _build_target(values: _Values, args: argparse.Namespace, context_name: str, 
         login = tuple(keys.pop(each) for each in ("user", "password") if each in keys)
     else:
         login = (keys.pop("token"),) if keys.keys() == {"token"} else ()
-    options = {name: secret_stores.find_path(values[name], name) for name in _TLS_FILES if name in values}
+    options: _Values = {name: secret_stores.find_path(values[name], name) for name in _TLS_FILES if name in values}
     options |= {"tls_first": "1"} if "tls_first" in values else {}
     if not all(each.isprintable() for each in (*login, *options.values())):
         raise TargetError("The login or a file name contains an unprintable character. Remove it.")
@@ -251,7 +251,7 @@ def _build_access(target: Target) -> Access:
     login, sign = dict(access.login), access.sign
     for name in ("creds", "nkey", "user_seed"):
         if name in keys:
-            signed, sign = parse_seed_or_creds(keys[name], f"--{_FLAGS[name]}", needs_jwt=name == "creds")
+            signed, sign = parse_seed_or_creds(keys[name], f"The setting `{name}`", needs_jwt=name == "creds")
             login |= signed
     if "user_jwt" in keys:
         login = {"jwt": found[0] if (found := JWT.search(keys["user_jwt"])) else keys["user_jwt"]}

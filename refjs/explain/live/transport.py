@@ -236,6 +236,12 @@ class ClientLink(Link):
     def now(self) -> Nanos:
         return time.monotonic_ns()
 
+    def open(self, conn: str, server: str = "") -> None:
+        raise AssertionError(f"this link has one connection, so it cannot open {conn} to {server}")
+
+    def close_all(self) -> None:
+        self.close()
+
     def close(self, _conn: str = "") -> None:
         if self._sock is not None:
             self._sock.close()

@@ -66,7 +66,7 @@ def _sample_deliveries(consumer: ConsumerFacts) -> _Deliveries:
     repeats = max(consumer.num_redelivered, deliveries - messages)
     rounds = (consumer.seen_at - consumer.created) // wait + 1
     period = " above the ack floor" if consumer.acked_deliveries else ""
-    return _Deliveries(max(deliveries, repeats), repeats, deliveries > rounds * max(messages, 1), period)
+    return _Deliveries(max(deliveries, repeats), repeats, deliveries > rounds * consumer.position, period)
 
 
 def _explain_past_redeliveries(consumer: ConsumerFacts) -> list[Decision]:

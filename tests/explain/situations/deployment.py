@@ -49,6 +49,9 @@ class Deployment:
     def __init__(self, rng: random.Random, binary: Path | None, stack: AsyncExitStack) -> None:
         self.rng, self._binary, self._stack = rng, binary, stack
         self._names = rng.sample(_NAMES, len(_NAMES))
+        # A killed server's ports stay reserved, so that its clients cannot reach another process there.
+        self._ports = ClusterWiring("reserved")
+        stack.callback(self._ports.close)
         self.cluster: ClusterProcesses
         self.server: ServerProcess
         self.js: JetStreamContext
@@ -59,19 +62,22 @@ class Deployment:
     def pick_name(self) -> str:
         return self._names.pop()
 
-    async def start_server(self, config: str, *flags: str) -> RealServer:
-        server = RealServer(*flags, binary=self._binary, config=config)
+    def _build_server(self, *flags: str, **settings: Any) -> RealServer:  # noqa: ANN401 - those of ``RealServer``
+        monitor = self._ports.get_port(flags[flags.index("--server_name") + 1], "monitor")
+        return RealServer(*flags, "-m", str(monitor), binary=self._binary, **settings)
+
+    async def start_server(self, config: str, name: str) -> RealServer:
+        server = self._build_server("--server_name", name, config=config, port=self._ports.get_port(name, "clients"))
         self._stack.push_async_callback(asyncio.to_thread, server.close)
         await asyncio.to_thread(server.start)
         return server
 
     async def start_standalone(self, config: str = write_accounts()) -> None:
-        self.server = await self.start_server(config, "-m", "-1", "--server_name", "solo")
+        self.server = await self.start_server(config, "solo")
         self.js = await self.open_jetstream(self.server)
 
     async def start_cluster(self, size: int = 3, config: str = write_accounts(), *, proxied: bool = False) -> None:
-        kind = partial(RealServer, binary=self._binary)
-        self.cluster = ClusterProcesses(kind, size, "-m", "-1", config=config, proxied=proxied)
+        self.cluster = ClusterProcesses(self._build_server, size, config=config, proxied=proxied)
         await asyncio.to_thread(self.cluster.__enter__)
         self._stack.push_async_callback(asyncio.to_thread, self._stop_cluster)
         self.server = self.rng.choice(list(self.cluster.servers.values()))
@@ -94,9 +100,7 @@ class Deployment:
         return 3
 
     async def start_hub_with_leaves(self, *domains: str) -> dict[str, tuple[RealServer, JetStreamContext]]:
-        wiring = ClusterWiring("hub")
-        self._stack.callback(wiring.close)
-        address = wiring.get_address("hub", "leaves")
+        address = self._ports.get_address("hub", "leaves")
         await self.start_standalone(
             f'{write_accounts()}jetstream {{ domain: hub }}\nleafnodes {{ listen: "{address}" }}'
         )
@@ -104,7 +108,7 @@ class Deployment:
         for domain in domains:
             remote = f'leafnodes {{ remotes: [{{url: "nats://app:pw@{address}", account: APP}}] }}'
             config = f"{write_accounts()}jetstream {{ domain: {domain} }}\n{remote}"
-            leaf = await self.start_server(config, "--server_name", f"leaf-{domain}")
+            leaf = await self.start_server(config, f"leaf-{domain}")
             leaves[domain] = leaf, await self.open_jetstream(leaf)
             await retry((await self.connect(self.server)).jetstream(domain=domain).account_info)
         return leaves

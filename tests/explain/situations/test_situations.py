@@ -1,0 +1,43 @@
+"""The first problem that ``refjs explain`` reports on nats-server is the injected cause."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from tests.explain.situations import faults
+from tests.explain.situations.faults import Kind
+from tests.explain.situations.judge import Verdict, play
+
+pytestmark = pytest.mark.peer
+
+QUICK = (
+    *(faults.killed_server, faults.lost_leaf_node, faults.origin_missing_in_one_domain),
+    *(faults.subject_stored_on_a_leaf_node, faults.nak_loop),
+)
+
+
+def list_misjudged(kinds: tuple[Kind, ...]) -> list[str]:
+    """Play the situations at once, because they mostly wait."""
+
+    async def play_all() -> list[Verdict]:
+        return await asyncio.gather(*(play(kind, seed) for seed, kind in enumerate(kinds)))
+
+    verdicts = asyncio.run(play_all())
+    return [
+        f"{each.injected}\n{each.report}" for each in verdicts if not each.is_right or each.report.answer.reasons[1:]
+    ]
+
+
+@pytest.mark.long
+def test_quick_situations_have_the_injected_cause_as_their_only_problem() -> None:
+    """They cover a killed server, leaf nodes, and a rate."""
+    assert list_misjudged(QUICK) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("start", range(3))
+def test_every_kind_of_situation_has_the_injected_cause_as_its_only_problem(start: int) -> None:
+    """A healthy situation has no problem."""
+    assert list_misjudged((*faults.FAULTS[start::3], faults.healthy)) == []
