@@ -37,6 +37,7 @@ def test_long_ack_wait_at_the_limit_is_a_warning_only_if_the_client_has_left(sce
     """The command that lets other messages pass says that it gives up ordering."""
     scene.app.stream(5)
     scene.app.consumer(max_ack_pending=1, ack_wait=600 * SECOND)
+    scene.app.client.close()
     worker = scene.connect("worker")
     worker.pull()
     scene.server.advance("1s")

@@ -195,7 +195,7 @@ def test_page_names_a_killed_server_within_ten_seconds_and_shows_all_problems_at
         with serve_page(cluster.urls[0], "--stream", "LOG\u202eGOL", "--seq", "25", "--payloads") as address:
             chromium.open(address)
             expect(chromium, "streams", "LOG\\u202eGOL")
-            expect(chromium, "details", '"order": 24,\n')
+            expect(chromium, "details", '  "order": 24,  "items": [')
             assert chromium.ask("document.getElementById('messages').offsetHeight < 900")
             cluster.servers["n2"].kill()
             began = time.monotonic()

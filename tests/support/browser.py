@@ -32,6 +32,7 @@ def browser(home: Path, *, size: tuple[int, int] = (1280, 900)) -> Iterator[Brow
     options = (
         *("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-port=0"),
         *("--allow-file-access-from-files", "--disable-background-networking", "--disable-component-update"),
+        *("--disable-quic", "--no-first-run", "--disable-sync"),
     )
     with subprocess.Popen(
         [chromium(), *options, f"--user-data-dir={home}", f"--window-size={size[0]},{size[1]}", "about:blank"],
@@ -61,7 +62,9 @@ class Browser:
         self._socket = socket
         self._last = 0
         self._session = ""
-        target = self._call("Target.createTarget", url="about:blank", width=size[0], height=size[1])["targetId"]
+        # A full Chromium accepts a size only for a new window.
+        window = {"newWindow": True, "width": size[0], "height": size[1]}
+        target = self._call("Target.createTarget", url="about:blank", **window)["targetId"]
         self._session = str(self._call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"])
         self._call("Runtime.enable")
 

@@ -89,13 +89,10 @@ def find_targets(args: argparse.Namespace) -> Iterator[Target]:
     if args.context:
         own_variables = {"password": variables["password"]} if "password" in variables.keys() - context.keys() else {}
     given = _merge_connection_settings(own_variables, flags)
-    first = _merge_connection_settings(own_context, given) | fixed
+    first = _treat_lone_user_as_token(_merge_connection_settings(own_context, given)) | fixed
     yield _build_target(first, args, own_name, own_context)
     variables.pop("url", None)
-    given = variables | flags
-    if "user" in given and "password" not in given:
-        given["token"] = given.pop("user")
-    if (second := context | given | fixed) != first:
+    if (second := context | _treat_lone_user_as_token(variables | flags) | fixed) != first:
         yield _build_target(second, args, name, context)
 
 
@@ -111,6 +108,13 @@ def find_system_target(args: argparse.Namespace, own: Target) -> Target:
     return _build_target(inherited | values, args, "", {})
 
 
+def _treat_lone_user_as_token(values: _Values) -> _Values:
+    """Return the settings with a user who has no password as a token, which is a secret."""
+    if "user" not in values or "password" in values:
+        return values
+    return {name: value for name, value in values.items() if name != "user"} | {"token": values["user"]}
+
+
 def _merge_connection_settings(base: _Values, more: _Values) -> _Values:
     """Merge settings. A login replaces the whole earlier login, except that a password or a seed may come apart."""
     if "@" in more.get("url", "") or more.keys() & {"user", "token", "creds", "nkey", "user_jwt"}:
@@ -123,7 +127,7 @@ def _build_target(values: _Values, args: argparse.Namespace, context_name: str, 
     url, websocket_path = _replace_websocket_scheme(values.get("url", _DEFAULT_URL))
     keys = _resolve_login(values) if "@" not in url or (values.keys() - context.keys()) & set(_LOGIN) else {}
     if "user" in keys:
-        login = tuple(keys.pop(each) for each in ("user", "password") if each in keys)
+        login: tuple[str, ...] = (keys.pop("user"), keys.pop("password", ""))
     else:
         login = (keys.pop("token"),) if keys.keys() == {"token"} else ()
     options: _Values = {name: secret_stores.find_path(values[name], name) for name in _TLS_FILES if name in values}

@@ -32,7 +32,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 async def judge_all(args: argparse.Namespace, binaries: dict[str, Path]) -> bool:
-    """Print a line for each situation. Return whether nine in ten faults were found, and no healthy one had a problem."""
+    """Print a line for each situation. Return whether nine in ten faults were found, without a false alarm."""
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(2 * args.jobs))
     slots, right = asyncio.Semaphore(args.jobs), Counter[str]()
     kinds = [each for each in FAULTS if not args.kind or each.__name__ in args.kind]
