@@ -117,6 +117,7 @@ class Browser:
     def picture(self, path: Path) -> None:
         """Write what the page shows to a PNG file."""
         data = self._call("Page.captureScreenshot", format="png")["data"]
+        path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(b64decode(str(data)))
 
     def _call(self, method: str, **parameters: object) -> dict[str, object]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, closing
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Final, final
@@ -29,6 +29,8 @@ _COST_FACTOR: Final = 5
 """An examination is reused for this many times the time that was spent on it. An outage ends the reuse."""
 _ROLL_CALL_SECONDS: Final = 2
 """The time between two checks that the servers of a cluster still answer. A check is one small request."""
+_SAME_POLL_SECONDS: Final = 0.9
+"""Requests within this time belong to one poll, whose replies the page draws together."""
 
 
 @final
@@ -70,7 +72,8 @@ class PageSource:
         fields = {each.name: value for each in OPERATIONS[name].fields if (value := each.parse_from_request(request))}
         began = self._clock()
         try:
-            if not self._notice_silent_servers(began) and began - self._started_at >= self._refresh_interval:
+            is_due = began - self._started_at >= self._refresh_interval
+            if not self._notice_silent_servers(began, is_due=is_due) and is_due:
                 self._started_at, self._cost = began, 0.0
                 self._sources = self._sources or self._stack.enter_context(self._open_sources())
                 self._sources.own.flush()  # On a dead connection, each request would time out separately.
@@ -86,26 +89,26 @@ class PageSource:
             self._on_connection_lost(error)
         raise ControlError(self._failure, HTTPStatus.SERVICE_UNAVAILABLE)
 
-    def _notice_silent_servers(self, now: float) -> bool:
-        """Return whether a server has just fallen silent. That is shown at once, since an examination is then slow."""
-        if self._sources is None or self._latest is None or not self._sources.own.is_clustered:
+    def _notice_silent_servers(self, now: float, *, is_due: bool) -> bool:
+        """Return whether a server has just fallen silent. That is shown first, since an examination is then slow."""
+        if self._sources is None or (latest := self._latest) is None or not self._sources.own.is_clustered:
             return False
-        if now - self._called_at < _ROLL_CALL_SECONDS:
+        if latest.warning is not None:
+            return now - self._called_at < _SAME_POLL_SECONDS
+        if not is_due and now - self._called_at < _ROLL_CALL_SECONDS:
             return False
-        answered = self._latest.facts.census.answered
-        self._servers |= answered
-        census = Census(self._sources.own, answered)
-        is_news = self._latest.warning is None and census.call_known_servers()
-        census.close()
+        self._servers |= latest.facts.census.answered
+        with closing(Census(self._sources.own, latest.facts.census.answered)) as census:
+            if census.call_known_servers() and (finding := census.explain(is_something_missing=False)):
+                latest.warning, self._started_at = replace(finding, at=latest.facts.now()), float("-inf")
         self._called_at = self._clock()
-        if is_news and (finding := census.explain(is_something_missing=False)):
-            self._latest.warning, self._started_at = replace(finding, at=self._latest.facts.now()), float("-inf")
-        return is_news
+        return latest.warning is not None
 
     @property
     def _refresh_interval(self) -> float:
         if self._latest is not None and self._latest.facts.has_outage():
-            return _INTERVAL_SECONDS  # The time was spent on waiting, which is no work for the servers.
+            # The time was spent on waiting, which is no work for the servers.
+            return max(_INTERVAL_SECONDS, self._cost + _ROLL_CALL_SECONDS)
         return max(_INTERVAL_SECONDS, _COST_FACTOR * self._cost)
 
     def _on_connection_lost(self, error: TargetError) -> None:
