@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import statistics
+import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable
@@ -19,6 +21,8 @@ from nats.js.api import ConsumerConfig, StreamSource
 
 from refjs.support.processes.ports import free_ports
 from refjs.testing import ClusterProcesses, RealServer
+from tests.explain.situations.deployment import retry
+from tests.support.toolchains import nats_command
 
 pytestmark = pytest.mark.peer
 
@@ -113,6 +117,61 @@ def test_ten_healthy_applications_under_load_have_no_problem() -> None:
         asyncio.run(check(server.url))
 
 
+async def create_thousand_streams(js: JetStreamContext, consumers: int) -> None:
+    for name in (f"S{number:03}" for number in range(1000)):
+        await js.add_stream(name=name, storage="memory")
+        await js.publish(name, b"x")
+        await asyncio.gather(
+            *[js.add_consumer(name, durable_name=f"C{each}", deliver_policy="new") for each in range(consumers)]
+        )
+
+
+@pytest.mark.slow
+def test_large_account_takes_under_ten_times_as_long_as_a_stream_report() -> None:
+    """The account has 1,000 streams and 5,000 consumers. The two programs take turns, five times each."""
+
+    async def fill(url: str) -> None:
+        async with await nats.connect(url) as client:
+            await create_thousand_streams(client.jetstream(timeout=60), 5)
+
+    def measure(*words: str) -> float:
+        start = time.monotonic()
+        subprocess.run([*words, "--no-context", "-s", server.url], capture_output=True, check=True)
+        return time.monotonic() - start
+
+    with RealServer() as server:
+        asyncio.run(fill(server.url))
+        commands = [(nats_command(), "stream", "report"), (sys.executable, "-m", "refjs", "explain")]
+        rounds = [[measure(*each) for each in commands] for _ in range(5)]
+    theirs, ours = map(statistics.median, zip(*rounds, strict=True))
+    print(f"nats stream report: {theirs:.2f} s, refjs explain: {ours:.2f} s")
+    assert ours < 10 * theirs
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_command_names_a_killed_server_within_ten_seconds(role: str) -> None:
+    """The time runs from the kill, so it includes the start of the command."""
+
+    async def create_stream(url: str) -> str:
+        async with await nats.connect(url) as client:
+            js = client.jetstream()
+            await retry(lambda: js.add_stream(name="ORDERS", num_replicas=3))
+            await retry(lambda: js.add_consumer("ORDERS", durable_name="billing"))
+            group = (await js.stream_info("ORDERS")).cluster
+            return str(group.leader if role == "leader" else group.replicas[0].name)
+
+    with ClusterProcesses(RealServer, 3) as cluster:
+        victim = asyncio.run(create_stream(cluster.urls[0]))
+        cluster.servers[victim].kill()
+        start, words = time.monotonic(), ["-m", "refjs", "explain", "--no-context", "-s", ",".join(cluster.urls)]
+        with subprocess.Popen([sys.executable, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+            assert process.stdout is not None
+            lines = [(line.decode(), time.monotonic() - start) for line in process.stdout]
+    print("".join(f"{seconds:4.1f} s  {line}" for line, seconds in lines))
+    assert min(seconds for line, seconds in lines if f"Server `{victim}` does not answer" in line) < 10
+
+
 @pytest.mark.slow
 def test_thousand_streams_with_ten_thousand_consumers_take_under_a_minute() -> None:
     """The only problem is in the last stream."""
@@ -120,12 +179,7 @@ def test_thousand_streams_with_ten_thousand_consumers_take_under_a_minute() -> N
     async def check(url: str) -> None:
         async with await nats.connect(url) as client:
             js = client.jetstream(timeout=60)
-            for name in (f"S{number:03}" for number in range(1000)):
-                await js.add_stream(name=name, storage="memory")
-                await js.publish(name, b"x")
-                await asyncio.gather(
-                    *[js.add_consumer(name, durable_name=f"C{each}", deliver_policy="new") for each in range(10)]
-                )
+            await create_thousand_streams(js, 10)
             await js.add_consumer("S999", durable_name="typo", filter_subject="other")
         start = time.monotonic()
         report = await explain(url)

@@ -103,7 +103,7 @@ def places(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]
             f'authorization {{ token: hunter2 }}\n{tls}\nhttps: "127.0.0.1:{https}"\n'
             f'websocket {{ listen: "127.0.0.1:{wss}", {tls} }}',
             f'operator: "{identities.operator_token(root)}"\nsystem_account: {system.public}\n'
-            f'resolver: MEMORY\nresolver_preload: {json.dumps(accounts)}',
+            f"resolver: MEMORY\nresolver_preload: {json.dumps(accounts)}",
         )
         plain, secure, operator = (stack.enter_context(RealServer(config=each)) for each in configs)
         profile = json.dumps({"user_creds": f"{home}/user.creds", "operator": {"service": [operator.url]}})
@@ -114,14 +114,17 @@ def places(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]
             (home / name).write_text(text)
             (home / name).chmod(0o700)
         yield {
-
-                "plain": plain.url,
-                "secure": secure.url,
-                "operator": operator.url,
-                "closed": f"nats://127.0.0.1:{closed}"
-            ,
-            "ws": f"ws://127.0.0.1:{ws}", "wss": f"wss://127.0.0.1:{wss}", "https": f"https://127.0.0.1:{https}",
-            "home": str(home), "ca": str(authority.ca_file), "jwt": jwt, "seed": user.seed,
+            "plain": plain.url,
+            "secure": secure.url,
+            "operator": operator.url,
+            "closed": f"nats://127.0.0.1:{closed}",
+            "ws": f"ws://127.0.0.1:{ws}",
+            "wss": f"wss://127.0.0.1:{wss}",
+            "https": f"https://127.0.0.1:{https}",
+            "home": str(home),
+            "ca": str(authority.ca_file),
+            "jwt": jwt,
+            "seed": user.seed,
             "seed64": base64.b64encode(user.seed.encode()).decode(),
             "socks": f"socks5://p:q@127.0.0.1:{serve(stack, make_socks_handler(plain.port))}",
         }

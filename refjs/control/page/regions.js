@@ -21,8 +21,8 @@ const omitTimes = (list) => list?.map(({ time, ...rest }) => rest);
 
 function findSeverity(problems, stream, consumer) {
   const isInStream = (each) => each.stream === stream.name && (each.account ?? "") === stream.account;
-  const worst = problems.find((each) => isInStream(each) && (!consumer || each.consumer === consumer));
-  return worst?.severity;
+  const own = problems.filter((each) => isInStream(each) && (!consumer || each.consumer === consumer));
+  return ["critical", "warning"].find((severity) => own.some((each) => each.severity === severity));
 }
 
 const showMark = (thing, severity) => (thing.offline ? offline() : severity ? tag(severity) : "");
