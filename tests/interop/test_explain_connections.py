@@ -100,10 +100,14 @@ def places(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]
         ws, wss, https, closed = (stack.enter_context(reserve_port()).getsockname()[1] for _ in range(4))
         configs = (
             f'{USERS % user.public}websocket {{ listen: "127.0.0.1:{ws}", no_tls: true }}',
-            f'authorization {{ token: hunter2 }}\n{tls}\nhttps: "127.0.0.1:{https}"\n'
-            f'websocket {{ listen: "127.0.0.1:{wss}", {tls} }}',
-            f'operator: "{identities.operator_token(root)}"\nsystem_account: {system.public}\n'
-            f"resolver: MEMORY\nresolver_preload: {json.dumps(accounts)}",
+            (
+                f'authorization {{ token: hunter2 }}\n{tls}\nhttps: "127.0.0.1:{https}"\n'
+                f'websocket {{ listen: "127.0.0.1:{wss}", {tls} }}'
+            ),
+            (
+                f'operator: "{identities.operator_token(root)}"\nsystem_account: {system.public}\n'
+                f"resolver: MEMORY\nresolver_preload: {json.dumps(accounts)}"
+            ),
         )
         plain, secure, operator = (stack.enter_context(RealServer(config=each)) for each in configs)
         profile = json.dumps({"user_creds": f"{home}/user.creds", "operator": {"service": [operator.url]}})
