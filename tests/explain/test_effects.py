@@ -81,6 +81,18 @@ def test_nak_loop_between_two_samples_is_a_warning_without_a_question(scene: Sce
     assert (report.exit_code, report.answer.reasons[0].cause) == (1, "nak")
 
 
+def test_single_redelivery_between_two_samples_is_not_a_problem(scene: Scene) -> None:
+    """It is the only delivery in that time, but the consumer has otherwise worked well."""
+    scene.app.stream(20)
+    scene.app.consumer(ack_wait=SECOND)
+    for each in scene.app.pull(20)[:-1]:
+        scene.app.ack(each)
+
+    report = Remote(scene).ask(lambda: (scene.server.advance("1100ms"), scene.app.pull()))
+
+    assert report.exit_code == 0
+
+
 @pytest.mark.parametrize("symptom", ["publish-fails", "nothing-arrives", "missing"])
 def test_symptom_that_no_rule_explains_has_the_status_unknown(scene: Scene, symptom: str) -> None:
     """A description of normal behaviour is not offered as the cause."""

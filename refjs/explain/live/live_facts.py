@@ -127,6 +127,7 @@ class LiveFacts(Facts):
             self._failures[kind] += _TIMEOUT_WEIGHT if isinstance(error, NoResponseError) else 1
             raise self.record_unavailable_fact(what, error, is_essential=is_essential) from None
         self._failures[kind], err_code = 0, response["error"].get_integer("err_code")
+        self._is_leaderless |= kind is Read.STREAMS and err_code == server_rules.NO_META_LEADER
         self._bytes += len(response["message"].get_string("data"))
         if err_code in _NOT_FOUND:
             return Fields()
@@ -413,6 +414,8 @@ class LiveFacts(Facts):
 
     def server_conditions(self) -> list[Decision]:
         found = self._find_account_problems + self._find_server_problems
+        if self._is_leaderless and not any(each.cause == "no_meta_leader" for each in found):
+            found.append(server_rules.explain_missing_meta_leader())
         if absent := tuple(sorted(self._metadata_peers & (self.census.silent.keys() | self.census.offline))):
             said = f"The metadata group cannot reach {join_first_few(map(backtick, absent))}."
             change = "Restore the server before another one fails."

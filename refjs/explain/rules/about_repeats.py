@@ -130,8 +130,11 @@ def explain_redeliveries(consumer: ConsumerFacts, history: list[Decision]) -> li
     if "redelivered" in causes:
         return []
     said = f"Consumer {name} delivers messages again, because their acks do not arrive within {wait}."
-    # A few redeliveries are normal. They are a problem if they make up most of the work.
-    level = Severity.WARNING if consumer.num_redelivered and 2 * repeats > sample.deliveries else Severity.NOTE
+    # A few redeliveries are normal. They are a problem if they make up most of the work. A small sample can show that
+    # by chance, so the lifetime counters must agree with it.
+    is_lasting = is_wasteful or 2 * count_lifetime_repeats(consumer) > consumer.deliveries
+    is_problem = consumer.num_redelivered and 2 * repeats > sample.deliveries and is_lasting
+    level = Severity.WARNING if is_problem else Severity.NOTE
     return [
         Decision("redelivered", said, "CON-ACK-010", ACK_SOONER, level=level).mark_as_inferred(
             f"{seen} Naks would look the same."

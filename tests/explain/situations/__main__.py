@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import sys
 import textwrap
+import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -44,7 +45,7 @@ async def judge_all(args: argparse.Namespace, binaries: dict[str, Path]) -> bool
             async with slots:
                 verdict = await play(kind, seed, binaries[release])
         except Exception as error:  # noqa: BLE001 - it counts as a miss, and the other situations go on
-            print(f"ERROR {label}: {error!r}", flush=True)
+            print(f"ERROR {label}: {error}\n{traceback.format_exc(limit=5)}", flush=True)
             return
         count = len(verdict.report.answer.reasons)
         right["healthy" if kind is healthy else "faults"] += verdict.is_right

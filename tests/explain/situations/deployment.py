@@ -127,7 +127,14 @@ class Deployment:
 
     async def add_consumer(self, stream: str, **config: Any) -> str:  # noqa: ANN401 - those of nats-py
         name = f"{stream}-{self.rng.choice(['worker', 'reader', 'sync'])}{self.rng.randrange(100)}"
-        await retry(lambda: self.js.add_consumer(stream, durable_name=name, **config))
+
+        async def create() -> object:
+            try:  # An attempt that timed out may have succeeded, and a work queue can refuse the repetition.
+                return await self.js.consumer_info(stream, name)
+            except nats.js.errors.NotFoundError:
+                return await self.js.add_consumer(stream, durable_name=name, **config)
+
+        await retry(create)
         return name
 
     def repeat(self, step: Callable[[], Awaitable[object]], pause: float = 0.4) -> None:
