@@ -11,9 +11,11 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import nats
+
 from refjs.core.types.profile import DEFAULT
 from tests.explain.situations.faults import FAULTS, Kind, healthy
-from tests.explain.situations.judge import play
+from tests.explain.situations.judge import Verdict, play
 from tests.tools.released_binaries import fetch
 
 _SHARE_RIGHT = 0.9
@@ -32,6 +34,15 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+async def play_until_set_up(kind: Kind, seed: int, binary: Path) -> Verdict:
+    """Start again if the set-up fails. A new cluster of 2.10 sometimes never finds the peers for a stream."""
+    try:
+        return await play(kind, seed, binary)
+    except nats.errors.Error as error:  # The examination does not use this client, so it is never repeated.
+        print(f"seed {seed} starts again, because its set-up failed: {error}", flush=True)
+        return await play(kind, seed, binary)
+
+
 async def judge_all(args: argparse.Namespace, binaries: dict[str, Path]) -> bool:
     """Print a line for each situation. Return whether nine in ten faults were found, without a false alarm."""
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(2 * args.jobs))
@@ -43,7 +54,7 @@ async def judge_all(args: argparse.Namespace, binaries: dict[str, Path]) -> bool
         label = f"seed {seed}, {release}, {kind.__name__}"
         try:
             async with slots:
-                verdict = await play(kind, seed, binaries[release])
+                verdict = await play_until_set_up(kind, seed, binaries[release])
         except Exception as error:  # noqa: BLE001 - it counts as a miss, and the other situations go on
             print(f"ERROR {label}: {error}\n{traceback.format_exc(limit=5)}", flush=True)
             return

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 import pytest
 
@@ -19,6 +21,12 @@ QUICK = (
 
 
 def list_misjudged(kinds: tuple[Kind, ...]) -> list[str]:
+    """Use another process, because nats-py leaves the sockets to a killed server unclosed."""
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        return pool.submit(play_and_list_misjudged, kinds).result()
+
+
+def play_and_list_misjudged(kinds: tuple[Kind, ...]) -> list[str]:
     """Play the situations at once, because they mostly wait."""
 
     async def play_all() -> list[Verdict]:
