@@ -69,6 +69,14 @@ def _sample_deliveries(consumer: ConsumerFacts) -> _Deliveries:
     return _Deliveries(max(deliveries, repeats), repeats, deliveries > rounds * consumer.position, period)
 
 
+def _rate_redeliveries(consumer: ConsumerFacts, sample: _Deliveries, *, is_wasteful: bool) -> Severity:
+    """Return a warning if redeliveries make up most of the work. A few are normal."""
+    # A small sample can show that by chance, so the lifetime counters must agree with it.
+    is_lasting = is_wasteful or 2 * count_lifetime_repeats(consumer) > consumer.deliveries
+    is_problem = consumer.num_redelivered and 2 * sample.repeats > sample.deliveries and is_lasting
+    return Severity.WARNING if is_problem else Severity.NOTE
+
+
 def _explain_past_redeliveries(consumer: ConsumerFacts) -> list[Decision]:
     if not (repeats := count_lifetime_repeats(consumer)):
         return []
@@ -130,11 +138,7 @@ def explain_redeliveries(consumer: ConsumerFacts, history: list[Decision]) -> li
     if "redelivered" in causes:
         return []
     said = f"Consumer {name} delivers messages again, because their acks do not arrive within {wait}."
-    # A few redeliveries are normal. They are a problem if they make up most of the work. A small sample can show that
-    # by chance, so the lifetime counters must agree with it.
-    is_lasting = is_wasteful or 2 * count_lifetime_repeats(consumer) > consumer.deliveries
-    is_problem = consumer.num_redelivered and 2 * repeats > sample.deliveries and is_lasting
-    level = Severity.WARNING if is_problem else Severity.NOTE
+    level = _rate_redeliveries(consumer, sample, is_wasteful=is_wasteful)
     return [
         Decision("redelivered", said, "CON-ACK-010", ACK_SOONER, level=level).mark_as_inferred(
             f"{seen} Naks would look the same."
