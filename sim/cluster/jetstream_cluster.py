@@ -159,6 +159,7 @@ class _Machine(Machine[NodeEvent]):
             rules=profile.rules,
             cautious=profile.cautious,
             compact_entries=self._cluster.compact_every,
+            stores_all_memory_streams=True,
         )
         cluster.retain_entries = self._cluster.retained or cluster.retain_entries
         cluster.snapshot_part = self._cluster.snapshot_part or cluster.snapshot_part

@@ -11,6 +11,7 @@ from refjs.core.cluster.logs import META, ClusterLogs
 from refjs.core.cluster.placement import matches_tags
 from refjs.core.cluster.recovery.quorum_override import begin_quorum_override
 from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.replica_work import Topic
 from refjs.core.cluster.roster import Roster
 from refjs.core.engine.cluster_state import ConsumerList, GroupView, MemberView
 from refjs.core.engine.cluster_view import ClusterView, ReplyCallback
@@ -51,8 +52,8 @@ class GroupedClusterView(ClusterView):
         self._logs = logs
         self._roster = roster
         self._leader_queries = leader_queries
-        self._dismissals: list[tuple[int, int, Callable[[], None]]] = []
-        """The term, log index and completion callback of each server removal that has not committed yet."""
+        self._dismissals: list[tuple[int, int, ServerId, Callable[[], None]]] = []
+        """The term, log index, server and completion callback of each server removal that has not committed yet."""
         self.abandoned: list[str] = []
         """The Raft groups of streams whose restore from a backup failed, and which the meta leader must delete."""
         self.consumer_lists: dict[str, ConsumerList] = {}
@@ -98,9 +99,10 @@ class GroupedClusterView(ClusterView):
         info.replicas = [each for each in self.members(group.name) if each.name != info.leader and each.name in servers]
         if assignment.move is not None:
             listed, now = info.servers(), self._logs.now
-            joining = [ServerId(each) for each in assignment.peers if each not in listed]
+            # A server that has left the group is listed until the metadata allows the next change (CLU-CHG-004).
+            others = [ServerId(each) for each in assignment.replica_servers() if each not in listed and each in servers]
             info.replicas += [
-                PeerInfo(each, current=False, offline=not self._roster.is_online(each, now)) for each in joining
+                PeerInfo(each, current=False, offline=not self._roster.is_online(each, now)) for each in others
             ]
             info.replicas.sort(key=lambda peer: peer.name)
             info.desired = _build_desired_placement_info(assignment, group)
@@ -258,7 +260,7 @@ class GroupedClusterView(ClusterView):
 
     def _is_eligible_successor(self, peer: ServerId, wish: Placement) -> bool:
         status = self._roster.status(peer)
-        if status is None or status.leaving or not self._roster.is_online(peer, self._logs.now):
+        if status is None or not self._roster.is_staying(peer, self._logs.now):
             return False
         preferred = not wish.preferred or peer == self.find(wish.preferred)
         return preferred and wish.cluster in ("", status.cluster) and matches_tags(wish.tags or [], status.tags)
@@ -278,7 +280,7 @@ class GroupedClusterView(ClusterView):
         index = meta.raft.change_peers(left, learners)
         if not index:
             return table.CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT
-        self._dismissals.append((meta.raft.term, index, done))
+        self._dismissals.append((meta.raft.term, index, ServerId(server), done))
         meta.schedule_processing()
         return None
 
@@ -294,9 +296,13 @@ class GroupedClusterView(ClusterView):
         held = raft.state.memory_log.term_at
         waiting = [each for each in self._dismissals if each[0] in (raft.term, held(each[1]))]
         self._dismissals = [each for each in waiting if each[1] > raft.commit]
-        for _, index, done in waiting:
+        for _, index, server, done in waiting:
             if index <= raft.commit:
                 done()
+                if server == raft.me:
+                    self._logs.is_removed = True
+                else:
+                    self._logs.send(server, self._logs.groups[META], Topic.REMOVED, b"")
 
 
 def _build_desired_placement_info(assignment: AssignStream, group: Group) -> DesiredInfo:

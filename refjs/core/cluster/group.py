@@ -12,6 +12,7 @@ from typing import Final, Generic, TypeVar, final
 from refjs.core.cluster.catch_up import CatchUp
 from refjs.core.cluster.group_bodies import GroupBodies
 from refjs.core.cluster.membership_change import CAUGHT_UP, MembershipProgress
+from refjs.core.cluster.memory_streams import MemoryStreamFiles
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.cluster.replica_work import ReplicaWork
 from refjs.core.engine.timers import Timer
@@ -60,6 +61,7 @@ class Group:
         "lacks_space",
         "led_since",
         "led_until",
+        "memory_files",
         "name",
         "origin",
         "progress",
@@ -91,9 +93,9 @@ class Group:
         self.applying = 0
         """The index of the first entry in the batch that is being applied."""
         self.index_at_start = 0
-        """For the meta group, the last index that was on disk when this server started.
+        """For the meta group, an index that covers all entries that this server can have applied before it started.
 
-        The entries up to this index are applied in separate batches from the later entries.
+        It is 0 until such an index is known. The entries up to it are applied in separate batches from later ones.
         """
         self.format_5_end = (0, 0)
         """The index and the term of the last entry that this server logged in store format 5 or earlier."""
@@ -122,6 +124,8 @@ class Group:
         """The progress of the current membership change."""
         self.body_store: GroupBodies | None = None
         """The store for the stream's message bodies. The meta group has no body store."""
+        self.memory_files: MemoryStreamFiles | None = None
+        """The files of a memory stream, which are on the disk only while the group has other members."""
         self.erased: list[StoredMessage] = []
         """Securely deleted messages whose contents have not yet been erased from the disk."""
         self.confirms_erasure = False
@@ -207,6 +211,8 @@ class Group:
         """
         if self.body_store is not None and has_messages(entry):
             self.body_store.assign_log_locations(committed, entry, shares=self.has_other_voters())
+        elif self.memory_files is not None:
+            self.memory_files.note_entry(entry)
 
     def is_of_format_5(self, entry: Entry) -> bool:
         """Return whether an entry was logged in store format 5 or earlier. A new leader may have replaced the last."""

@@ -21,6 +21,7 @@ from refjs.core.cluster.full_disk import (
 from refjs.core.cluster.group import Group
 from refjs.core.cluster.group_bodies import GroupBodies
 from refjs.core.cluster.logs import META, ClusterLogs
+from refjs.core.cluster.memory_streams import MemoryStreamFiles
 from refjs.core.cluster.messages import ReplicaNote
 from refjs.core.cluster.recovery import damaged_logs, message_repair
 from refjs.core.cluster.recovery.salvage import salvage_broken_leader
@@ -85,6 +86,8 @@ class GroupCompaction:
             self._apply_and_check_lost_bodies(group, group.body_store, jetstream)
         if group.dropped or group.raft.halted:
             return
+        if group.memory_files is not None:
+            _keep_single_replica_in_memory(group, group.memory_files, jetstream)
         disk, bodies, is_low = self._logs.disk, group.body_store, False
         if bodies is not None and (disk.is_low or bodies.reclaimer is not None):
             is_low = attach_reclaimer_if_needed(disk, group, bodies, jetstream)
@@ -256,6 +259,21 @@ class GroupCompaction:
                 self._logs.delete_left_group_markers()
         elif host is not None and group.body_store is not None:
             group.compact_to_index_snapshot(host.replica, size)
+
+
+def _keep_single_replica_in_memory(group: Group, files: MemoryStreamFiles, jetstream: JetStream) -> None:
+    """Take a memory stream off the disk once its group has one member for good, and keep its restart log current."""
+    raft = group.raft
+    if files.is_in_memory:
+        is_due = files.has_changes
+    else:
+        is_alone = not group.wanted and not group.other_members() and raft.state.members.last_change <= raft.commit
+        is_due = is_alone and raft.leads() and group.health is ReplicaHealth.WHOLE
+    host = jetstream.local_replica_for_group(group.name) if is_due else None
+    if host is not None and files.is_in_memory:
+        files.update_restart_log(raft, host.replica)
+    elif host is not None:
+        files.move_to_memory(raft, host.replica)
 
 
 def _rank_for_shutdown(group: Group) -> tuple[bool, int]:

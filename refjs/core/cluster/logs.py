@@ -1,7 +1,7 @@
 """The logs of a clustered server. Each log is replicated by a Raft group and stored on the local disk.
 
-The Raft logs of memory streams are also stored on disk. If a Raft log were kept only in memory, a restarted server
-could vote with an empty log and cause acknowledged messages to be lost (docs/lists/differences.md).
+The Raft logs of replicated memory streams are also stored on disk. If such a log were kept only in memory, a restarted
+server could vote with an empty log and lose acknowledged messages. For a single replica, see ``memory_streams``.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Final, final
 
 from refjs.core.cluster.group import Group, GroupLog
 from refjs.core.cluster.group_bodies import open_group_bodies, open_raft_log_file, snapshot_assignment_revision
+from refjs.core.cluster.memory_streams import MemoryStreamFiles
 from refjs.core.cluster.messages import GroupMessage, ReplicaNote
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.placement import Candidate, choose, unique_tag_of
@@ -45,7 +46,7 @@ from refjs.core.storage.store_format import (
     write_format_marker,
 )
 from refjs.core.types.capability import Capability
-from refjs.core.types.config import StreamConfig
+from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import decode_stream_config
@@ -135,6 +136,8 @@ class ClusterLogs(Logs):
         """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
         self._founders = WaitingFounders()
+        self._old_unopened: set[str] = set()
+        """The groups of the streams that were not new when this server learnt of them, and that it could not open."""
         self.unreadable = UnreadableReplicas(self._disk)
         self.failed_reads = []
         self._lines: list[LogLine] = []
@@ -154,6 +157,8 @@ class ClusterLogs(Logs):
         """The time at which this server last compacted the meta log, or 0 if it has not done so since it started."""
         self.fault = ""
         """The reason why the disk failed, or an empty string if the disk works."""
+        self.is_removed = False
+        """Whether an operator has removed this server from the cluster since it started."""
         self._reencrypt_logs()
 
     def _reencrypt_logs(self) -> None:
@@ -249,7 +254,8 @@ class ClusterLogs(Logs):
             self._disk.replace(_joined_marker_file(assignment), b"%d" % assignment.revision)
         servers = _to_server_ids(assignment.initial_members) if is_initial_member else []
         is_new = is_initial_member and not files and self._is_new_stream(assignment)
-        group = self._open_raft_group(assignment.group, servers, is_new=is_new)
+        is_memory = config.storage is StorageKind.MEMORY and not self._options.stores_all_memory_streams
+        group = self._open_raft_group(assignment.group, servers, is_new=is_new, is_memory=is_memory)
         log = GroupLog(group, GroupCodec(), group.assign_message_locations)
         raft = group.raft
         if is_migrated_from_format_5(self._disk):
@@ -277,7 +283,10 @@ class ClusterLogs(Logs):
 
     def defer_opening(self, assignment: AssignStream) -> None:
         if self._options.me in assignment.initial_members and assignment.group not in self.groups:
-            self._founders.record_unopened_stream(assignment, is_new=self._is_new_stream(assignment))
+            is_new = self._is_new_stream(assignment)
+            self._founders.record_unopened_stream(assignment, is_new=is_new)
+            if not is_new:
+                self._old_unopened.add(assignment.group)
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
         has_left = self._read_revision_file(assignment.group, _left_marker_file(assignment.group)) > 0
@@ -287,9 +296,11 @@ class ClusterLogs(Logs):
         """Return whether the stream was created after this server started.
 
         A server cannot have lost any data of a stream that was created after the server started. A stream is known to
-        be new if the meta log entry that creates it comes after all entries that were on disk at startup.
+        be new if the meta log entry that creates it comes after ``index_at_start``.
         """
         meta = self.groups[META]
+        if assignment.group in self._old_unopened:  # The entry that is being applied now says nothing about it.
+            return False
         is_younger = 0 < meta.index_at_start < meta.applying
         return assignment.revision == 1 and (is_younger or assignment.timestamp > self._began + _CLOCKS_DIFFER)
 
@@ -420,7 +431,21 @@ class ClusterLogs(Logs):
             group.restore_two_voter_quorum()
         group.revision, group.progress = assignment.revision, None
         group.settled = assignment.revision if assignment.move is None else group.settled
+        group.work.is_due |= group.memory_files is not None  # The files may have to leave the disk.
         group.schedule_processing()
+
+    def store_before_replicating(self, group: Group) -> bool:
+        """Put a memory stream's files on the disk before its group grows. Return whether they are there."""
+        files = group.memory_files
+        if files is None or not files.is_in_memory or group.wanted == (self._options.me,):
+            return True
+        self.disk.refresh_free_space()
+        if files.measure_files() < self.disk.free - self.disk.margin:
+            try:
+                files.move_to_disk()
+            except DiskError as error:
+                self.fault = str(error)
+        return not files.is_in_memory
 
     def receive_raft_message(self, message: GroupMessage) -> None:
         """Deliver a Raft message to its group. Buffer a vote request if the group is not open yet."""
@@ -479,16 +504,19 @@ class ClusterLogs(Logs):
         """Return the server that starts the first election of a new Raft group.
 
         The first candidate is chosen by hashing the group's name, which spreads stream leaders across the servers. An
-        offline server is passed over, unless this server may just have started and not yet know who is online.
+        offline or leaving server is passed over, unless this server may just have started and not yet know of that.
         """
         members = assignment.initial_members
         first = sum(assignment.group.encode()) % len(members)
         order = _to_server_ids(members[first:] + members[:first])
-        return next((each for each in order if is_new and self._roster.is_online(each, self.now)), order[0])
+        return next((each for each in order if is_new and self._roster.is_staying(each, self.now)), order[0])
 
-    def _open_raft_group(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
+    def _open_raft_group(
+        self, name: str, servers: list[ServerId], *, is_new: bool = False, is_memory: bool = False
+    ) -> Group:
         file, cipher = open_raft_log_file(self._disk, name, self._keys).open_with_current_key()
-        store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
+        memory_files = MemoryStreamFiles(self._disk, name, file, cipher) if is_memory else None
+        store = DiskStore(memory_files or self._disk, name, (file, cipher), state_elsewhere=name != META)
         store.wal.is_replaceable = (
             self.replaces_unreadable_metadata if name == META else self.unreadable.is_repairable(name)
         )
@@ -525,6 +553,7 @@ class ClusterLogs(Logs):
         group = Group(name, raft, self.touched)
         group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
         if name != META:
+            group.memory_files = memory_files
             group.body_store = open_group_bodies(self._disk, name, file, cipher, store)
         self.groups[name] = group
         group.schedule_processing()
@@ -541,6 +570,10 @@ class ClusterLogs(Logs):
             group.led_since = 0
         elif not group.led_since:
             group.led_since = self.now
+        if group.name == META and not group.index_at_start and not group.raft.fenced:
+            # The log was empty or damaged at startup. Raft lifts the fence once the log has every entry that was
+            # committed by then, and sets no fence on a server that has voted in the cluster's first election.
+            group.index_at_start = group.raft.last_index
         if self._founders.waiting or self._founders.unopened:
             self._founders.postpone_election(group, self.now)
             if group.name == META and group.catch_up.is_current(self.now):
@@ -574,6 +607,7 @@ class ClusterLogs(Logs):
 
     def drop_group(self, assignment: AssignStream) -> None:
         self._founders.forget_unopened_stream(assignment.group)
+        self._old_unopened.discard(assignment.group)
         self._forget_group(assignment.group)
         self._delete_group_files(assignment.group, assignment.revision)
 
@@ -644,7 +678,7 @@ class ClusterLogs(Logs):
         candidates = []
         for server in self.groups[META].raft.members.everybody():
             kept, replicated = self._kept.get(server, (0, 0))
-            online = self._roster.is_online(server, self.now)
+            online = self._roster.is_staying(server, self.now)
             candidates.append(Candidate(server, self._roster.status(server), online, kept, replicated))
         return candidates
 

@@ -36,7 +36,7 @@ from refjs.core.cluster.handover import Handovers
 from refjs.core.cluster.interest import ClusterInterest, Key
 from refjs.core.cluster.leader_queries import LeaderQueries
 from refjs.core.cluster.logs import META, ClusterLogs
-from refjs.core.cluster.membership_change import Stage, reshape
+from refjs.core.cluster.membership_change import MembershipProgress, Stage, reshape
 from refjs.core.cluster.messages import (
     AccountNote,
     GroupAbandoned,
@@ -383,6 +383,8 @@ class Node:
     def _dispatch_replica_note(self, note: ReplicaNote) -> None:
         if note.topic == Topic.SESSIONS.value:
             self._handovers.store_sessions_from_leader(note)
+        elif note.topic == Topic.REMOVED.value:
+            self._logs.is_removed = True
         elif self._storage_limits is None or self._storage_limits.should_accept_replica_note(note):
             self._logs.queue_replica_note(note)
 
@@ -442,6 +444,9 @@ class Node:
     def _finish_event_processing(self, effects: list[NodeEffect], now: Nanos) -> None:
         """Do all work that the event has caused, including the steps of handovers."""
         self._run_until_idle(effects)
+        if self._logs.is_removed:
+            self._stop_jetstream_after_removal()
+            self._run_until_idle(effects)
         while self._handovers.is_active and self._handovers.advance(now):
             self._run_until_idle(effects)
         if self._lagging:
@@ -469,6 +474,18 @@ class Node:
         jetstream = self.broker.jetstream
         if jetstream is not None and not jetstream.ended:
             self.broker.engine.hooks.lose_disk(DiskError(self._logs.fault))
+
+    def _stop_jetstream_after_removal(self) -> None:
+        """Shut down JetStream (CLU-MET-007), unless a move still needs this server's copy of a stream."""
+        jetstream, me = self.broker.jetstream, self.cluster.me
+        if jetstream is None or jetstream.ended:
+            return
+        others = tuple([each for each in self._logs.groups[META].raft.members.everybody() if each != me])
+        groups = self._logs.groups.values()
+        if not any(each.is_moving_off_removed_server(me, others) and me in each.raft.peers for each in groups):
+            self._logs.log(Level.ERROR, "JetStream is disabled until a restart, because this server was removed")
+            self._logs.end()
+            jetstream.shut_down()
 
     # -- groups -------------------------------------------------------------------------------------------------
 
@@ -529,6 +546,9 @@ class Node:
         """
         host = None if self.broker.jetstream is None else self.broker.jetstream.local_replica_for_group(group.name)
         if host is not None and host.replica.revision != group.revision:
+            return
+        if not self._logs.store_before_replicating(group):
+            group.progress = MembershipProgress(Stage.CATCHUP, "waiting for disk space")
             return
         before, hand_over = group.progress, partial(self._begin_handover, group)
         group.progress = reshape(group.raft, group.wanted, self._logs.now, hand_over=hand_over)
@@ -667,6 +687,8 @@ class Node:
         self.broker.check_invariants()
         for group in self._logs.groups.values():
             group.raft.check()
+            is_volatile = group.memory_files is not None and group.memory_files.is_in_memory
+            assert not (is_volatile and group.other_members()), "a log that other servers copy must be on the disk"
 
 
 def _is_api_request(message: Message) -> bool:

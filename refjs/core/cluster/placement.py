@@ -31,7 +31,7 @@ class Candidate:
     """A candidate server for a stream. ``status`` is None if the server has never reported its status.
 
     ``kept`` is the number of streams on the server, and ``replicated`` is the number of those streams that are
-    replicated.
+    replicated. A server that is about to stop does not count as ``online``.
     """
 
     server: ServerId
@@ -178,9 +178,6 @@ def _satisfies_constraints(
         return has_it
     placement = Placement() if config.placement is None else config.placement
     if placement.cluster not in ("", status.cluster):
-        return False
-    if status.leaving and candidate.online and not has_it:
-        reasons.offline = True
         return False
     if _RESERVED in status.tags and not has_it:
         reasons.reserved = True

@@ -26,6 +26,8 @@ class Topic(IntEnum):
     LOG_REQUEST = 5
     LOG = 6
     SESSIONS = 7
+    REMOVED = 8
+    """A note for the meta group that tells a server of its removal, because Raft sends it nothing after that."""
 
 
 @final

@@ -107,6 +107,11 @@ class Roster:
         status = self._statuses.get(server)
         return status is not None and account not in status.asleep and self.is_online(server, now)
 
+    def is_staying(self, server: ServerId, now: Nanos) -> bool:
+        """Return whether ``server`` is online, runs JetStream, and is not in lame duck mode."""
+        status = self.status(server)
+        return status is not None and not status.leaving and self.is_online(server, now)
+
     def is_online(self, server: ServerId, now: Nanos) -> bool:
         """Return whether ``server`` is this server or has sent a status message recently."""
         return server == self.me or (server in self._heard and now - self._heard[server] <= SILENCE_MAX)

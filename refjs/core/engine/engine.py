@@ -105,6 +105,8 @@ class Engine:
         self.backlog = Backlog(
             self.timers, self._resume_backlog, self._log_loop_message_drop, incremental=self.incremental
         )
+        self.is_jetstream_ended = False
+        """Whether JetStream has shut down although the options enable it."""
         self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, cluster_view.understands, self.backlog)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)

@@ -133,14 +133,9 @@ class AccountQuota:
         return not self._tiers or tier_name(config.num_replicas) in self._tiers
 
     def check_tier_change(self, config: StreamConfig) -> ApiError | None:
-        """Return an error if scaling would put a stream into a tier that is missing or full (CLU-CHG-008)."""
-        replicas = config.num_replicas
-        if self._tiers and replicas != self.assigned.configs[config.name].num_replicas:
-            if not self.has_limits_for_replica_count(config):
-                return table.NO_LIMITS
-            if 0 < self._limits_for_replica_count(replicas).max_streams <= self.assigned.counts.get(replicas, 0):
-                return table.MAXIMUM_STREAMS_LIMIT
-        return None
+        """Return an error if a stream would be scaled into a missing tier. A full tier accepts it (CLU-CHG-008)."""
+        scales = config.num_replicas != self.assigned.configs[config.name].num_replicas
+        return table.NO_LIMITS if scales and not self.has_limits_for_replica_count(config) else None
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
         """Return an error if a stream configuration violates one of the account's per-stream limits."""

@@ -157,7 +157,7 @@ class Clients:
         info.domain = options.domain
         authenticator = self.logins.authenticator_of(connection)
         info.auth_required = authenticator.required if confirm else authenticator.announced
-        info.jetstream = options.jetstream
+        info.jetstream = options.jetstream and not self._engine.is_jetstream_ended
         info.api_level = options.profile.info_api_level
         view = ClientView(connection.id, connection.host, connection.max_payload)
         if not confirm:

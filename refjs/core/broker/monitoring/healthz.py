@@ -174,6 +174,8 @@ def _check_jetstream(source: PageSource, jetstream: JetStream, options: HealthzO
     is_standalone = source.engine.cluster_view.is_standalone
     if jetstream.fault:
         return [Health(_UNAVAILABLE, f"JetStream is disabled: {jetstream.fault}", "JETSTREAM")]
+    if jetstream.ended:
+        return [Health(_UNAVAILABLE, "JetStream not enabled (10076)", "JETSTREAM")]
     if options.enabled_only:
         return []
     disk = source.engine.logs.disk

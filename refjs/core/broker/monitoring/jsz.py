@@ -75,17 +75,17 @@ def jsz(source: PageSource, options: JszOptions) -> str:
     """Return the ``/jsz`` page. Raise ``BadOptionError`` for ``leader_only`` unless this is the meta leader."""
     if options.leader_only and (source.jetstream is None or not source.jetstream.leads()):
         raise BadOptionError("filtered response: not leader")
-    members = Members()
+    members, is_off = Members(), source.jetstream is None or source.jetstream.ended
     add_jetstream_stats(members, source)
     members.text("server_id", source.server_id)
     members.add_timestamp("now", source.engine.now)
-    members.add_bool_if_true("disabled", value=source.jetstream is None)
+    members.add_bool_if_true("disabled", value=is_off)
     members.add_raw_json("config", jetstream_config_json(source, source.process.facts().store_dir))
-    if source.jetstream is not None:
+    if not is_off:
         members.add_raw_json_if_set("limits", jetstream_limits_json(source))
     accounts = [] if source.jetstream is None else list(source.jetstream.streams.values())
     _add_stream_totals(members, local_streams(source), raft=options.raft)
-    members.add_raw_json_if_set("meta_cluster", meta_group_json(source))
+    members.add_raw_json_if_set("meta_cluster", "" if is_off else meta_group_json(source))
     shown = _select_accounts(accounts, options)
     if shown:
         members.add_raw_json(

@@ -57,14 +57,18 @@ class MembershipManager:
         """Add one replica to each under-replicated stream for which a suitable server exists.
 
         A stream is never placed back on a server that it was removed from, because the operator is draining that server
-        (CLU-CHG-007).
+        (CLU-CHG-007). A stream without a quorum gets no replica, which could not catch up and would only make its
+        server unhealthy.
         """
         # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``, so
         # check all of its streams.
         short, asleep = self._logs.short, jetstream.disabled_accounts_with_streams()
-        away = [str(server) for server in self._members if not self._roster.is_online(server, now)]
+        away = [str(server) for server in self._members if not self._roster.is_staying(server, now)]
         for known in jetstream.assignments() if short or asleep else []:
-            if known.move is None and (known.group in short or known.account in asleep):
+            has_quorum = 2 * sum([self._roster.is_online(ServerId(each), now) for each in known.peers]) > len(
+                known.peers
+            )
+            if known.move is None and has_quorum and (known.group in short or known.account in asleep):
                 chosen = self._choose_peers_with_added_replica(known, [*away, *short.get(known.group, [])])
                 if chosen:
                     jetstream.propose(make_move_entry(known, known.config, chosen, now))
@@ -118,7 +122,7 @@ class MembershipManager:
         A server without JetStream always reports that it is leaving.
         """
         status = self._roster.status(server)
-        if status is None or status.leaving or not self._roster.is_online(server, now):
+        if status is None or not self._roster.is_staying(server, now):
             return False
         if server in self._members or not status.leader or status.leader in self._members:
             return True

@@ -99,6 +99,8 @@ class ClusterApi:
         group = self._cluster_view.describe(assignment)
         if group is None or gone not in group.limited_to_replica_count(size).servers():
             return table.CLUSTER_PEER_NOT_MEMBER
+        if gone not in assignment.peers:  # The stream is leaving that server, and takes its consumers along.
+            return None
         online = [group.leader, *[peer.name for peer in group.replicas if not peer.offline]]
         others = sorted([name for name in online if name != gone], key=lambda name: (name < gone, name))
         if len(others) < size or self._cluster_view.hand_over(assignment.group, Placement(preferred=others[0])):

@@ -68,7 +68,7 @@ class JetStream(AccountWatcher):
         self.read_retries = ReadRetries(engine, self._groups, self._serve_after_log_replaced)
         self._waiting: dict[int, Done] = {}
         self.queue = ApiQueue(engine)
-        self.ended = False
+        self.ended = engine.is_jetstream_ended = False
         """Whether JetStream has been shut down on this server."""
         self.fault = ""
         """A description of the disk error that shut JetStream down, or an empty string."""
@@ -119,7 +119,7 @@ class JetStream(AccountWatcher):
 
     def shut_down(self, fault: str = "") -> None:
         """Stop serving JetStream in all accounts, leaving the stored data unchanged (PRO-LIV-003)."""
-        self.ended, self.fault = True, fault
+        self.ended, self.fault, self._engine.is_jetstream_ended = True, fault, True
         for name in list(self.streams):
             self._disable_account(self.streams[name].account)
 

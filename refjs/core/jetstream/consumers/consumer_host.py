@@ -197,8 +197,8 @@ class ConsumerHost(Worker):
 
     # -- starting and stopping ----------------------------------------------------------------------------------
 
-    def start_serving(self) -> None:
-        """Start serving the consumer, or apply its updated configuration."""
+    def start_serving(self, *, takes_over: bool = False) -> None:
+        """Start serving the consumer, or apply its updated configuration. A new leader sets ``takes_over``."""
         if not self._subscriptions:
             self._subscribe_to_subjects()
             if self.consumer.config.replay_policy is ReplayPolicy.ORIGINAL:
@@ -208,7 +208,7 @@ class ConsumerHost(Worker):
             self._max_ack_pending = self.consumer.config.max_ack_pending
             self._changes.retry = True
         self._idle.since = self.engine.now
-        if self._pause.apply_config_update(self.engine.now):
+        if self._pause.apply_config_update(self.engine.now, is_announced=takes_over):
             # Also recheck the pull requests that are blocked by ``max_ack_pending`` (CON-PUL-020).
             self._changes.retry = True
         self.wake()

@@ -21,16 +21,16 @@ class ConsumerPause:
         """The value of ``pause_until`` when the configuration was last read."""
         self._is_on = False
 
-    def apply_config_update(self, now: Nanos) -> bool:
+    def apply_config_update(self, now: Nanos, *, is_announced: bool) -> bool:
         """Publish a pause advisory after a configuration update, and return whether ``pause_until`` has changed.
 
         A pause advisory is published if the consumer is paused, if the consumer was paused before the update, or if
-        ``pause_until`` has changed.
+        ``pause_until`` has changed. ``is_announced`` means that an earlier leader has published the advisory.
         """
         changed = self._pause_until() != self._until
         self._until = self._pause_until()
         was_on, self._is_on = self._is_on, self._consumer.is_paused(now)
-        if self._is_on or was_on or changed:
+        if (self._is_on or was_on or changed) and not is_announced:
             self._advisories.publish_pause_state(self._consumer.name, self._until, paused=self._is_on)
         return changed
 

@@ -36,14 +36,14 @@ class PendingAnswers:
 
         def say() -> None:
             self._advisories.stream_action("create")
-            self._send_create_response(reply, did_create=True)
+            self.send_create_response(reply, did_create=True)
 
         self._pending_answers.append(say)
 
     def queue_already_exists_response(self, reply: Subject) -> None:
         """Queue the response to a create request for a stream that already exists (STR-CRT-003)."""
         self._pending_answers.append(
-            lambda: self._send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)
+            lambda: self.send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)
         )
 
     def queue_update_response(self, reply: Subject, kind: str) -> None:
@@ -66,7 +66,8 @@ class PendingAnswers:
             for say in pending_answers:
                 say()
 
-    def _send_create_response(self, reply: Subject, *, did_create: bool) -> None:
+    def send_create_response(self, reply: Subject, *, did_create: bool) -> None:
+        """Respond to a create request now."""
         self._send_response(
             reply, answers.encode_stream_create_response(self._info(), self._engine.profile, did_create=did_create)
         )

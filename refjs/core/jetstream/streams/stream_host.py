@@ -18,6 +18,7 @@ from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
+from refjs.core.jetstream.api.request_owner import is_empty_move_target
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
@@ -222,7 +223,7 @@ class StreamHost(SweptStream):
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._subscribe_to_subjects()
         for consumer in self.replica.consumers.values():
-            self._start_serving_consumer(consumer)
+            self._start_serving_consumer(consumer, takes_over=True)
         self._scheduler.start_serving(self.replica.stream)
         self._expiry.start()
         self._propose_config_if_stale()
@@ -292,26 +293,24 @@ class StreamHost(SweptStream):
         self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct)
         self.account.add_subscriptions(self._subscriptions)
 
-    def _start_serving_consumer(self, consumer: Consumer) -> None:
-        host = self.consumers.get(consumer.name)
-        if host is None:
-            host = ConsumerHost(self.engine, self.account, self, consumer)
-            self.consumers[consumer.name] = host
-        host.start_serving()
+    def _start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
+        if consumer.name not in self.consumers:
+            self.consumers[consumer.name] = ConsumerHost(self.engine, self.account, self, consumer)
+        self.consumers[consumer.name].start_serving(takes_over=takes_over)
 
     def apply_assignment(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
         """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
         self.assignment = assignment
         if kind:
             self._pending_answers.queue_update_response(reply, kind)
+        elif self.engine.cluster_view.leaderless(assignment) and not is_empty_move_target(self):
+            self._pending_answers.send_create_response(reply, did_create=False)  # An earlier update may have to wait.
         else:
             self._pending_answers.queue_already_exists_response(reply)
         if self.leading and self.restoring is None:
             self._propose_config_if_stale()
         elif self.replica.revision >= assignment.revision:
-            self._pending_answers.send_or_discard_queued(
-                leading=self.leading or self.engine.cluster_view.leaderless(assignment)
-            )
+            self._pending_answers.send_or_discard_queued(leading=self.leading)
 
     # -- proposing ----------------------------------------------------------------------------------------------
 

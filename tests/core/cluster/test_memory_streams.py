@@ -1,0 +1,145 @@
+"""A memory stream with one replica keeps its messages off the disk, and can still be scaled and moved."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from random import Random
+from typing import Any, Final
+
+import pytest
+
+from refjs.core.raft.config import RaftRules
+from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.units import MILLISECOND, SECOND
+from tests.support.cluster_net import Client, ClusterNet, cluster
+
+SECRET: Final = b"the body of a message"
+
+
+def config(replicas: int) -> dict[str, Any]:
+    return {"name": "S", "storage": "memory", "num_replicas": replicas}
+
+
+def filled(replicas: int, **options: Any) -> tuple[ClusterNet, Client]:  # noqa: ANN401 - those of ClusterNet
+    """Return a cluster whose stream S has the consumer C and five messages."""
+    net = cluster(rules=RaftRules(guard_empty_votes=True), **options)
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", config(replicas))
+    client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
+    for _ in range(5):
+        client.store("S", SECRET)
+    return net, client
+
+
+def servers_with_bodies(net: ClusterNet) -> list[str]:
+    return [name for name, disk in net.disks.items() if any(SECRET in disk.read(each) for each in disk.list(""))]
+
+
+def restart(net: ClusterNet, *names: str) -> Client:
+    for name in names:
+        net.reconnect(name)
+    net.elect()
+    net.elect("/S-")
+    net.run(3 * SECOND)
+    return net.connect("n1")
+
+
+def count_messages(client: Client) -> int:
+    return int(client.api("STREAM.INFO.S")["state"]["messages"])
+
+
+@pytest.mark.req("CLU-REC-012")
+@pytest.mark.parametrize("replicas", [1, 3], ids=["created", "scaled down"])
+def test_a_single_replica_writes_no_message_and_restarts_empty_with_its_consumers(replicas: int) -> None:
+    """The consumers keep their latest configuration, and start at the first new message."""
+    net, client = filled(replicas, compact_entries=4)
+    client.api("STREAM.UPDATE.S", config(1) | {"max_msgs": 50})
+    net.run(5 * SECOND)
+    for name in ("C", "D", "E"):
+        body = {"stream_name": "S", "config": {"durable_name": name, "description": "latest"}}
+        client.api(f"CONSUMER.CREATE.S.{name}", body)
+    client.api("CONSUMER.DELETE.S.D")
+    assert client.store("S", SECRET)["seq"] == 6
+    assert servers_with_bodies(net) == []
+    for _ in range(2):
+        client = restart(net, net.leader("/S-"))
+        info = client.api("STREAM.INFO.S")
+        assert (info["state"]["messages"], info["config"]["max_msgs"]) == (0, 50)
+        assert client.store("S", SECRET)["seq"] == 1
+        consumers = client.api("CONSUMER.LIST.S")["consumers"]
+        found = [(each["name"], each["config"]["description"], each["num_pending"]) for each in consumers]
+        assert found == [("C", "latest", 1), ("E", "latest", 1)]
+        assert servers_with_bodies(net) == []
+
+
+@pytest.mark.req("CLU-REC-012", "CLU-CHG-001")
+def test_a_stream_that_is_scaled_up_survives_the_restart_of_every_server() -> None:
+    """The first replica puts its log on the disk before another server copies it."""
+    net, client = filled(1, compact_entries=4)
+    client.api("STREAM.UPDATE.S", config(3))
+    net.run(5 * SECOND)
+    assert count_messages(restart(net, *net.names)) == 5
+    assert len(set(net.digests("S"))) == 1
+
+
+@pytest.mark.req("CLU-REC-012")
+def test_a_stream_that_an_earlier_version_stored_keeps_its_messages_through_the_upgrade(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The messages then leave the disk."""
+    with monkeypatch.context() as earlier:
+        earlier.setattr("refjs.core.cluster.memory_streams.MemoryStreamFiles.move_to_memory", lambda *_: None)
+        net, _ = filled(1, compact_entries=4)
+    holder = net.leader("/S-")
+    assert servers_with_bodies(net) == [holder]
+    assert count_messages(restart(net, holder)) == 5
+    assert servers_with_bodies(net) == []
+
+
+class PowerFailureError(Exception):
+    """Ends a server in the middle of a step."""
+
+
+class DoomedDisk:
+    """A disk whose server dies at the write number ``left``."""
+
+    def __init__(self, disk: MemoryDisk) -> None:
+        self.disk, self.left = disk, -1
+
+    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - a method of the disk
+        if name in ("replace", "remove", "append", "link"):
+            self.left -= 1
+            if self.left == 0:
+                raise PowerFailureError
+        return getattr(self.disk, name)
+
+
+@pytest.mark.req("CLU-REC-012")
+@pytest.mark.parametrize("seed", range(12))
+def test_replicas_agree_after_random_scaling_restarts_and_crashes(seed: int) -> None:
+    """Crashes interrupt the moves between memory and the disk, and former members return with their old logs."""
+    chance = Random(seed)
+    net, _ = filled(chance.choice((1, 3)), seed=seed, compact_entries=chance.choice((4, 1000)), haste=4)
+    doomed = {name: DoomedDisk(disk) for name, disk in net.disks.items()}
+    net.failing.update(doomed)
+    restart(net, *net.names)
+    for _ in range(8):
+        victim = chance.choice((net.leader("/S-") or "n1", chance.choice(net.names)))
+        doomed[victim].left = chance.randrange(1, 25)
+        with suppress(PowerFailureError):
+            client = net.connect(chance.choice(net.names))
+            client.store("S", SECRET, timeout=SECOND)
+            client.api("STREAM.UPDATE.S", config(chance.choice((1, 1, 2, 3))), timeout=SECOND)
+            net.run(chance.choice((2, 20, 2000)) * MILLISECOND)
+        doomed[victim].left = -1
+        net.stop(victim)
+        net.run(chance.choice((0, 4)) * SECOND)
+        net.start_server_with_routes(victim)
+        net.elect()
+        net.run(chance.choice((0, 3)) * SECOND)
+        net.check()
+    net.run(5 * SECOND)
+    assert "error" not in net.connect("n1").api("STREAM.UPDATE.S", config(3))
+    net.run(8 * SECOND)
+    assert net.connect("n1").api("CONSUMER.NAMES.S")["consumers"] == ["C"]
+    assert (len(net.digests("S")), len(set(net.digests("S")))) == (3, 1)
