@@ -150,7 +150,8 @@ class GroupedClusterView(ClusterView):
         return group.health is ReplicaHealth.FENCED
 
     def all_offline(self, assignment: AssignStream) -> bool:
-        return not any(self._roster.is_online(ServerId(each), self._logs.now) for each in assignment.replica_servers())
+        members = self._logs.groups[META].raft.members.everybody()  # A removed server may still be running.
+        return not any(self.is_online(each) and each in members for each in assignment.replica_servers())
 
     def is_online(self, server: str) -> bool:
         return self._roster.is_online(ServerId(server), self._logs.now)
@@ -218,7 +219,9 @@ class GroupedClusterView(ClusterView):
         leader = self.leader_of(assignment)
         keep = sorted(self._servers_to_keep_after_update(assignment, wanted), key=lambda peer: peer != leader)
         chosen = self._logs.choose(wanted, keep)
-        return [] if isinstance(chosen, ApiError) else chosen
+        if isinstance(chosen, ApiError):
+            return []
+        return assignment.peers if sorted(chosen) == sorted(assignment.peers) else chosen
 
     def hand_over(self, group: str, wish: Placement) -> ApiError | None:
         known = self._logs.groups[group]

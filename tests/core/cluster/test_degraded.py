@@ -225,3 +225,64 @@ def test_a_new_server_is_healthy_although_a_short_stream_has_no_quorum() -> None
     servers.wait(30)
     group = servers.api("STREAM.INFO.S")["cluster"]
     assert sorted([group["leader"], *[each["name"] for each in group["replicas"]]]) == ["n1", "n2", "n5"]
+
+
+@pytest.mark.req("CLU-RD-002")
+def test_a_stream_without_a_leader_confirms_an_update() -> None:
+    """The update takes effect once the quorum is back."""
+    net = cluster()
+    config, client = {"name": "S", "num_replicas": 2}, net.connect("n1")
+    client.api("STREAM.CREATE.S", config)
+    client.store("S", b"1")
+    client.store("S", b"2")
+    net.run(2 * SECOND)
+    leader, (left,) = net.leader("/S-"), net.followers("/S-")
+    net.stop(leader)
+    net.run(15 * SECOND)
+    client = net.connect(left)
+    assert client.api("STREAM.UPDATE.S", config | {"max_msgs": 1})["config"]["max_msgs"] == 1
+    net.start_server_with_routes(leader)
+    net.run(10 * SECOND)
+    assert client.api("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+@pytest.mark.req("CLU-RD-004", "CLU-MET-007")
+def test_a_stream_whose_only_server_was_removed_is_reported_as_offline() -> None:
+    """That server still runs, but it answers nothing."""
+    servers = Operated()
+    holder = servers.api("STREAM.CREATE.S", {"name": "S"})["cluster"]["leader"]
+    servers.api("SERVER.REMOVE", {"peer": holder}, Via.SYSTEM)
+    servers.wait(10)
+    for entry in range(3):
+        assert servers.api("STREAM.INFO.S", entry=entry)["error"]["err_code"] == 10118
+        assert servers.api("STREAM.PURGE.S", entry=entry)["error"]["code"] in (500, 503)
+
+
+@pytest.mark.req("CLU-CHG-004", "CLU-CHG-009")
+@pytest.mark.parametrize("by_update", [True, False])
+def test_a_scale_up_that_waits_for_a_stopped_server_does_not_block_a_move(*, by_update: bool) -> None:
+    """The move takes the stream to a server that has joined since."""
+    tags = {"n1": ["a", "b"], "n2": ["a", "b"], "n3": ["a"], "n4": ["a", "b"]}
+    net = cluster(tags=tags)
+    net.stop("n3")
+    client = net.connect(net.elect())
+    client.api("STREAM.CREATE.S", R3 | {"num_replicas": 2})
+    assert "error" not in client.api("STREAM.UPDATE.S", R3)
+    net.join()
+    net.run(10 * SECOND)
+    moved = ("STREAM.UPDATE.S", R3 | {"placement": {"tags": ["b"]}})
+    assert "error" not in client.api(*(moved if by_update else ("ACCOUNT.STREAM.MOVE.$G.S", {"server": "n3"})))
+    net.run(10 * SECOND)
+    assert sorted(net.find_raft_groups("/S-")) == ["n1", "n2", "n4"]
+    assert "desired" not in client.api("STREAM.INFO.S")["cluster"]
+
+
+@pytest.mark.req("CLU-CHG-004")
+@pytest.mark.parametrize("leader", ["n1", "n2", "n3"])
+def test_an_update_that_keeps_the_servers_starts_no_move(leader: str) -> None:
+    """Such a move would make the next one fail for a moment."""
+    net = cluster(tags={name: ["a"] for name in ("n1", "n2", "n3")})
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", R3 | {"placement": {"tags": ["a"]}})
+    net.crown(leader, "/S-")
+    assert "desired" not in client.api("STREAM.UPDATE.S", R3)["cluster"]

@@ -124,7 +124,7 @@ class StreamApi:
         quota = self._streams.quota
         return (
             (quota.check_reservation(config) if quota.has_limits_for_replica_count(config) else None)
-            or check_move_or_scale(self._streams.assignments[config.name], config)
+            or check_move_or_scale(self._streams.assignments[config.name], config, self._engine.cluster_view)
             or quota.check_tier_change(config)
         )
 

@@ -8,6 +8,7 @@ from typing import TypeAlias, final
 
 from refjs.core.api_json import answers
 from refjs.core.api_json.cluster_requests import MoveRequest
+from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.engine.engine import Engine
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
@@ -41,7 +42,7 @@ def make_cancel_move_entry(known: AssignStream, timestamp: Nanos) -> ReassignStr
     return make_move_entry(known, encode_config(config), known.move.origin[: before.num_replicas], timestamp)
 
 
-def check_move_or_scale(assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+def check_move_or_scale(assignment: AssignStream, wanted: StreamConfig, view: ClusterView) -> ApiError | None:
     """Return an error if a stream update both moves and scales the stream, or conflicts with a change in progress.
 
     A stream update that omits the ``placement`` field does not count as moving the stream.
@@ -53,10 +54,24 @@ def check_move_or_scale(assignment: AssignStream, wanted: StreamConfig) -> ApiEr
         return table.STREAM_MOVE_AND_SCALE
     if assignment.move is None or not (moves or scales):
         return None
+    if moves:
+        return _check_can_start_move(assignment, view)
     before = decode_stream_config(assignment.move.config)
-    if before.num_replicas != known.num_replicas:
-        return table.STREAM_RECONFIGURE_IN_PROGRESS if moves else None
-    return table.STREAM_MOVE_IN_PROGRESS if moves or before.placement != known.placement else None
+    is_moving = before.num_replicas == known.num_replicas and before.placement != known.placement
+    return table.STREAM_MOVE_IN_PROGRESS if is_moving else None
+
+
+def _check_can_start_move(assignment: AssignStream, view: ClusterView) -> ApiError | None:
+    """Return an error if a change is in progress. A scale-up to a server that is down could block a move for ever."""
+    if assignment.move is None:
+        return None
+    if (
+        decode_stream_config(assignment.move.config).num_replicas
+        == decode_stream_config(assignment.config).num_replicas
+    ):
+        return table.STREAM_MOVE_IN_PROGRESS
+    is_stuck = any(assignment.is_moving_to(each) and not view.is_online(each) for each in assignment.peers)
+    return None if is_stuck else table.STREAM_RECONFIGURE_IN_PROGRESS
 
 
 def has_same_placement(one: StreamConfig, other: StreamConfig) -> bool:
@@ -130,9 +145,8 @@ class StreamMoves:
             return table.CLUSTER_SERVER_NOT_MEMBER
         if gone not in known.peers:
             return table.CLUSTER_PEER_NOT_MEMBER
-        if known.move is not None:
-            scales = decode_stream_config(known.move.config).num_replicas != config.num_replicas
-            return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
+        if refused := _check_can_start_move(known, self._cluster_view):
+            return refused
         left = [peer for peer in known.peers if peer != gone]
         chosen = self._engine.logs.choose(
             _build_config_for_extra_peer(config, asked.tags), [], without=known.peers, beside=left

@@ -36,14 +36,14 @@ class PendingAnswers:
 
         def say() -> None:
             self._advisories.stream_action("create")
-            self.send_create_response(reply, did_create=True)
+            self._send_create_response(reply, did_create=True)
 
         self._pending_answers.append(say)
 
     def queue_already_exists_response(self, reply: Subject) -> None:
         """Queue the response to a create request for a stream that already exists (STR-CRT-003)."""
         self._pending_answers.append(
-            lambda: self.send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)
+            lambda: self._send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)
         )
 
     def queue_update_response(self, reply: Subject, kind: str) -> None:
@@ -59,6 +59,10 @@ class PendingAnswers:
 
         self._pending_answers.append(say)
 
+    def send_latest(self) -> None:
+        """Send the response that was queued last, for a stream that has lost its quorum (CLU-RD-002)."""
+        self._pending_answers.pop()()
+
     def send_or_discard_queued(self, *, leading: bool) -> None:
         """Send all queued responses and advisories if this replica is the leader, and otherwise discard them."""
         pending_answers, self._pending_answers = self._pending_answers, []
@@ -66,8 +70,7 @@ class PendingAnswers:
             for say in pending_answers:
                 say()
 
-    def send_create_response(self, reply: Subject, *, did_create: bool) -> None:
-        """Respond to a create request now."""
+    def _send_create_response(self, reply: Subject, *, did_create: bool) -> None:
         self._send_response(
             reply, answers.encode_stream_create_response(self._info(), self._engine.profile, did_create=did_create)
         )

@@ -303,10 +303,10 @@ class StreamHost(SweptStream):
         self.assignment = assignment
         if kind:
             self._pending_answers.queue_update_response(reply, kind)
-        elif self.engine.cluster_view.leaderless(assignment) and not is_empty_move_target(self):
-            self._pending_answers.send_create_response(reply, did_create=False)  # An earlier update may have to wait.
         else:
             self._pending_answers.queue_already_exists_response(reply)
+        if self.engine.cluster_view.leaderless(assignment) and not is_empty_move_target(self):
+            self._pending_answers.send_latest()  # The metadata has the change, and the next leader applies it first.
         if self.leading and self.restoring is None:
             self._propose_config_if_stale()
         elif self.replica.revision >= assignment.revision:
