@@ -305,7 +305,7 @@ class StreamHost(SweptStream):
             self._pending_answers.queue_update_response(reply, kind)
         else:
             self._pending_answers.queue_already_exists_response(reply)
-        if self.engine.cluster_view.leaderless(assignment) and not is_empty_move_target(self):
+        if not self.leading and self.engine.cluster_view.leaderless(assignment) and not is_empty_move_target(self):
             self._pending_answers.send_latest()  # The metadata has the change, and the next leader applies it first.
         if self.leading and self.restoring is None:
             self._propose_config_if_stale()
