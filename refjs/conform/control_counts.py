@@ -19,11 +19,14 @@ _RARE: Final = 3
 
 @unique
 class Side(StrEnum):
-    """The server with which refjs agrees."""
+    """The server with which refjs agrees. On a degraded cluster, refjs is not asked."""
 
     CONTROL = "control"
     CANDIDATE = "candidate"
     NEITHER = "neither"
+    UNASKED = "unasked"
+    AVAILABLE = "available"
+    """The candidate serves a request that the control does not."""
 
 
 @final
@@ -38,7 +41,7 @@ class Counts(NamedTuple):
     @property
     def is_fix(self) -> bool:
         """Whether the candidate is probably right, so that the difference does not fail a run."""
-        return self.side is Side.CANDIDATE
+        return self.side in (Side.CANDIDATE, Side.AVAILABLE)
 
     def add_round(self, *, on_candidate: bool, on_control: bool) -> Counts:
         """Return the counts after one more play on each server."""
@@ -58,7 +61,8 @@ class Counts(NamedTuple):
         return is_plausible and self.rounds < _ROUNDS_MAX and not self.is_proven
 
     def describe(self) -> str:
-        """Return both counts and the opinion of refjs, as two sentences."""
+        """Return both counts and the opinion of refjs."""
         opinion = "neither server" if self.side is Side.NEITHER else f"the {self.side}"
         plays = f"{self.candidate} of {self.rounds} plays, and the control in {self.control} of {self.rounds}"
-        return f"The candidate did this in {plays}. refjs agrees with {opinion}."
+        verdict = {Side.UNASKED: "", Side.AVAILABLE: " The candidate is more available."}
+        return f"The candidate did this in {plays}.{verdict.get(self.side, f' refjs agrees with {opinion}.')}"

@@ -55,6 +55,12 @@ class Verb(StrEnum):
     PAUSE = "pause"
     RELOAD = "reload"
     ADD = "add"
+    # Only a lane has the following verbs (``clusters.lanes``).
+    DRAIN = "enter lame duck"
+    REMOVE = "remove"
+    WAIT = "wait"
+    SETTLE = "settle"
+    LOOK = "look"
 
 
 @unique
@@ -83,6 +89,8 @@ class Layout(_Record, frozen=True, kw_only=True):
     unique_tag: str = ""
     has_leaf: bool = False
     """Whether a leaf node without JetStream connects to the cluster."""
+    lame_duck_seconds: int = 1
+    """How long a server in lame duck mode keeps its clients."""
 
 
 @final
@@ -108,11 +116,21 @@ class Action(_Record, frozen=True, kw_only=True):
 
 
 @final
+class Outcomes(_Record, frozen=True, kw_only=True):
+    """The outcomes of the last action of a lane (``clusters.lanes``)."""
+
+    candidate: Json = None
+    control: Json = None
+
+
+@final
 class ClusterTrace(_Record, frozen=True, kw_only=True):
     """A layout, and the actions to perform on a new cluster with that layout."""
 
     layout: Layout
     actions: Sequence[Action]
+    outcomes: Outcomes | None = None
+    """Set if the trace is a lane."""
 
 
 _DECODER: Final = msgspec.json.Decoder(ClusterTrace)
@@ -126,6 +144,11 @@ _PHRASES: Final = {
     Verb.PAUSE: "pause {server} for ten seconds",
     Verb.RELOAD: "reload {server} with the tags {tags}",
     Verb.ADD: "add a server with the tags {tags}",
+    Verb.DRAIN: "put {server} into lame duck mode, and keep it running",
+    Verb.REMOVE: "remove {server} from the cluster",
+    Verb.WAIT: "wait up to 15 s for a meta leader, and then for {count} s",
+    Verb.SETTLE: "wait up to 5 s until the info of {subject} lists the right number of servers",
+    Verb.LOOK: "look at {subject} of {server}",
     Verb.PUBLISH: "publish to {subject} (count {count}){headers}{via}",
     Verb.RESTORE: "back up, delete and restore stream {subject}",
     Verb.FETCH: "fetch from {subject} and acknowledge (batch {count}){via}",

@@ -46,6 +46,8 @@ class Operator:
         self._deliveries: list[MsgReceived] = []
         self.advisories: set[str] = set()
         """The subjects of the owner's advisories since the last action began."""
+        self.advisory_log: list[str] = []
+        """The subjects of all advisories that the first server has delivered."""
         for name in servers.tags:
             self._mark_up_and_watch_advisories(name)
 
@@ -60,6 +62,8 @@ class Operator:
                 return self._perform_client_action(action, server)
             case Verb.LAME_DUCK:
                 return self._stop_with_lame_duck(server)
+            case Verb.DRAIN:
+                self.servers.enter_lame_duck(server)
             case Verb.PAUSE:
                 self.servers.pause(server)
             case Verb.RELOAD:
@@ -110,6 +114,25 @@ class Operator:
             return self._back_up_and_restore(conn, subject)
         return self._await_responses([self._send_action_request(conn, action, server)], _TIMEOUT)[0]
 
+    def begin_request(self, action: Action) -> bytes:
+        """Send the request or the message of an action without waiting, and return the inbox for its response."""
+        return self._send_action_request(self._connect_client(action), action, "")
+
+    def has_response(self, inbox: bytes) -> bool:
+        """Return whether a response has arrived."""
+        return inbox in self._responses
+
+    def pop_response(self, inbox: bytes) -> Json:
+        """Return a response and forget it."""
+        return _parse_response(self._responses.pop(inbox, None))
+
+    def pop_ack_subject(self, subject: str) -> str:
+        """Return the reply subject of a message on ``subject`` that a consumer has delivered, or an empty string."""
+        for at, each in enumerate(self._deliveries):
+            if each.subject == encode_utf8_lossless(subject):
+                return decode_utf8_lossless(self._deliveries.pop(at).reply)
+        return ""
+
     def _send_action_request(self, conn: str, action: Action, server: str) -> bytes:
         body = "" if action.json is None else json.dumps(action.json)
         body = body.replace(SERVER, server).replace(SERVER_ID, peer_id(server))
@@ -118,7 +141,7 @@ class Operator:
 
     def _await_responses(self, inboxes: Sequence[bytes], timeout: Nanos) -> list[Json]:
         self.receive_until(timeout, lambda: all(each in self._responses for each in inboxes))
-        return [_parse_response(self._responses.pop(each, None)) for each in inboxes]
+        return [*map(self.pop_response, inboxes)]
 
     def _apply_api_prefix(self, subject: str, via: Via) -> str:
         domain = self.servers.layout.domain
@@ -180,7 +203,7 @@ class Operator:
         self.receive_until(3 * SECOND, lambda: inbox in self._responses or len(self._deliveries) >= batch)
         replies = [decode_utf8_lossless(each.reply) for each in self._deliveries]
         if not replies:
-            return _parse_response(self._responses.pop(inbox, None))
+            return self.pop_response(inbox)
         confirmed = self.request_all(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
         tokens = [each.split(".") for each in replies]
         return {"delivered": [each[-4:-3] for each in tokens], "confirmed": [each is not None for each in confirmed]}
@@ -192,9 +215,9 @@ class Operator:
         self.up = sorted([*self.up, server])
         self.servers.send(self.ensure_connection(server), wire.sub(b"$JS.EVENT.ADVISORY.>", _ADVISORIES))
 
-    def ensure_connection(self, server: str, account: str = OWNER) -> str:
-        """Return the name of an open connection to a server."""
-        conn = f"{server} {account}"
+    def ensure_connection(self, server: str, account: str = OWNER, label: str = "") -> str:
+        """Return the name of an open connection to a server. Each ``label`` has a connection of its own."""
+        conn = f"{server} {account}{label}"
         if conn in self._sessions and not self._sessions[conn].closed:
             return conn
         if self._sessions.pop(conn, None) is not None:
@@ -209,9 +232,13 @@ class Operator:
             raise TargetError(f"The server {server} did not accept a client of the account {account}.")
         return conn
 
+    def read_info(self, conn: str) -> Json:
+        """Return the latest INFO message of a connection."""
+        return _parse_json_or_text(self._sessions[conn].info)
+
     def cluster_fields_of_info(self, server: str) -> dict[str, Json]:
         """Return the parts of a server's latest INFO message that describe the cluster."""
-        info = _parse_json_or_text(self._sessions[f"{server} {OWNER}"].info)
+        info = self.read_info(f"{server} {OWNER}")
         fields = info if isinstance(info, dict) else {}
         urls = fields.get("connect_urls")
         names = (
@@ -233,11 +260,15 @@ class Operator:
         """Receive data until ``done`` returns true. Return whether that happened within ``duration``."""
         end = self.servers.now() + duration
         while not done():
-            for conn, data in self.servers.arrivals(end):
-                self._receive_data(conn, data)
+            self.receive_once(end - self.servers.now())
             if self.servers.now() >= end:
                 return done()
         return True
+
+    def receive_once(self, duration: Nanos) -> None:
+        """Receive the next data that arrives within ``duration``."""
+        for conn, data in self.servers.arrivals(self.servers.now() + duration):
+            self._receive_data(conn, data)
 
     def _receive_data(self, conn: str, data: bytes | None) -> None:
         session = self._sessions.get(conn)
@@ -256,6 +287,7 @@ class Operator:
                 message = subscription.waiting.popleft()[1]
                 if sid == _ADVISORIES:
                     self.advisories.add(decode_utf8_lossless(message.subject))
+                    self.advisory_log += [decode_utf8_lossless(message.subject)] * conn.startswith(f"{self.up[0]} ")
                 elif message.subject.startswith(b"_INBOX.") and not message.subject.endswith(b".backup"):
                     self._responses.setdefault(message.subject, message)
                 else:

@@ -252,7 +252,7 @@ class Processes(Servers):
             "jetstream": {key: value for key, value in jetstream.items() if value},
             "cluster": self._wiring.build_cluster_block(name, layout.servers),
             "http": self._wiring.get_address(name, "http"),
-            "lame_duck_grace_period": "1s",
+            "lame_duck_grace_period": f"{layout.lame_duck_seconds}s",
             **({"server_tags": [*self.tags[name]]} if self.tags[name] else {}),
             **({"leafnodes": {"listen": self._wiring.get_address(name, LEAF)}} if layout.has_leaf else {}),
         }

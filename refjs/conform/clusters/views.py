@@ -92,6 +92,16 @@ def get_nested_field(value: Json, *path: str) -> Json:
     return value
 
 
+def is_unavailable(response: Json) -> bool:
+    """Return whether a response is missing, or says only that the cluster cannot serve the request now."""
+    error = get_nested_field(response, "error")
+    return (
+        response is None
+        or error == {"code": NO_RESPONDERS}
+        or get_nested_field(error, "err_code") in _UNAVAILABLE_CODES
+    )
+
+
 def group_member_names(group: Json, operator: Operator) -> list[str]:
     """Return the sorted names of the leader and the replicas in the cluster info of a stream or consumer."""
     by_id = {peer_id(name): name for name in operator.servers.tags}  # A restarted nats-server may know only the ID.
@@ -167,11 +177,7 @@ class Viewer:
     def normalize_api_response(self, response: Json) -> Json:
         """Return the view of a response to an API request or a publish."""
         code = get_nested_field(response, "error", "err_code")
-        if (
-            response is None
-            or code in _UNAVAILABLE_CODES
-            or get_nested_field(response, "error") == {"code": NO_RESPONDERS}
-        ):
+        if is_unavailable(response):
             return UNAVAILABLE
         return self._strip_varying_fields(response) if code is None else {"error": get_nested_field(response, "error")}
 

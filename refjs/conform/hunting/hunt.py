@@ -1,7 +1,7 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
 A hunt starts search processes, which play random traces and generated cases: one without timers, one with timers and
-three with restarts. Two more play random traces on clusters. Meanwhile, the hunt's own process runs the vectors.
+three with restarts. Up to three more play traces on clusters. Meanwhile, the hunt's own process runs the vectors.
 """
 
 from __future__ import annotations
@@ -63,6 +63,8 @@ the machine is overloaded.
 """
 _CLUSTER_SECONDS: Final = 120.0
 """The least time in which a hunt of all levels operates clusters. One trace takes about a minute."""
+_DEGRADED_SECONDS: Final = 540.0
+"""The least time for the search on degraded clusters, in which a difference takes six rounds of up to a minute."""
 _CLUSTER_SHARE: Final = 0.05
 """The share for each of the two searches on clusters, if others run too. Their servers use several times as much."""
 _CLUSTER_PAIRS_MAX: Final = 4
@@ -335,6 +337,10 @@ class Hunt:
             pairs = min(max((os.cpu_count() or 1) // 2, 1), _CLUSTER_PAIRS_MAX) if is_alone else 1
             for number, part in product(range(pairs), (Part.ALL, Part.FAULTS)):
                 self._spawn_search(searches, task._replace(part=part, seed=self.seed + number * _SEED_DISTANCE))
+            if self.control and seconds >= _DEGRADED_SECONDS:
+                self._spawn_search(searches, task._replace(part=Part.DEGRADED))
+            elif self.control:
+                self.results.untried.append("No trace ran on a degraded cluster. That needs a budget of ten minutes.")
 
     def _spawn_search(self, searches: dict[Connection, BaseProcess], task: Search) -> None:
         ours, theirs = _SPAWN.Pipe()
@@ -383,6 +389,8 @@ class Hunt:
                     self._record_difference(
                         finding, failures.failures_from_trace_finding(finding, case, needs=need.value, minimal=minimal)
                     )
+            case Deviation():
+                self._record_failures([message])
             case Fatal(need, reason, trace, log, suspects, counts):
                 crash = failures.failure_from_crash(trace, reason, log, needs=need.value, suspects=suspects)
                 self._record_failures([replace(crash, counts=counts)])

@@ -16,6 +16,8 @@ from contextlib import ExitStack, closing, suppress
 from enum import IntEnum, unique
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from refjs.conform import vector
 from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
@@ -25,6 +27,7 @@ from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
+from refjs.conform.hunting.degraded import describe_lane_failure, play_on_processes
 from refjs.conform.hunting.fatal import play_ignoring_differences
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
@@ -191,8 +194,10 @@ def _reproduce_in_cluster(test: Mapping[str, Any], url: str | None, start: str |
 
 
 def _replay_stored_actions(test: Mapping[str, Any], target: Target) -> Attempt:
-    """Play a cluster trace in the format of refjs 0.4.0. Only a difference after its last action counts."""
+    """Play a lane, or a cluster trace of refjs 0.4.0. Only a difference after its last action counts."""
     stored, found = actions.cluster_trace_from_json(test["cluster"]), list[Deviation]()
+    if stored.outcomes is not None:
+        return _replay_lane(stored, stored.outcomes, target.commands[0])
     with closing(Processes(stored.layout, target.commands[0])) as servers:
         servers.start_all_servers()
         try:
@@ -204,6 +209,15 @@ def _replay_stored_actions(test: Mapping[str, Any], target: Target) -> Attempt:
             if (log := servers.group.crash_log()) is not None:
                 raise ClusterCrashError(log, (), is_control=False)
     return _classify_reproduction_result(test, found, is_complete=False)
+
+
+def _replay_lane(lane: actions.ClusterTrace, known: actions.Outcomes, command: str) -> Attempt:
+    """Play a lane on a degraded cluster. The lane of a crash has no outcomes to compare."""
+    outcome = play_on_processes(command, lane.layout, [lane.actions])[0][-1]
+    if known.control in (None, outcome):
+        return _CORRECT
+    text = describe_failure(describe_lane_failure(replace(lane, outcomes=replace(known, candidate=outcome))))
+    return Attempt(Result.SHOWN if outcome == known.candidate else Result.UNDECIDED, text)
 
 
 def _replay_on_cluster(test: Mapping[str, Any], target: Target) -> Attempt:

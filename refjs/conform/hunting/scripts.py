@@ -65,6 +65,7 @@ class Part(Enum):
     KILLS = " that begin with a kill"
     SETUPS = " that configure the server"
     FAULTS = " that disrupt servers"
+    DEGRADED = " that are degraded"
 
     def includes_trace(self, trace: Trace) -> bool:
         """Return whether ``trace`` belongs to this part."""

@@ -15,9 +15,11 @@ from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.control_counts import Counts, Side
+from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.cluster_crashes import examine_crash
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
+from refjs.conform.hunting.degraded import DegradedSearch, play_on_processes
 from refjs.conform.hunting.fatal import CulpritShrinker, count_crashes, find_fatal_trace
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
@@ -48,6 +50,10 @@ _CRASH_SHARE: Final = 0.15
 _CRASH_SECONDS_MIN: Final = 90.0
 """Finding the cause of one crash may take this fraction of the search's time, or this many seconds if that is more."""
 _CLUSTER_CRASH_SECONDS_MIN: Final = 240.0
+_DEGRADED_AT_ONCE: Final = 8
+"""The number of rounds on degraded clusters that run at once. They mostly wait for timeouts."""
+_DEGRADED_RESERVE: Final = 0.4
+"""The fraction of that search's time in which it only confirms differences. Each needs five more rounds."""
 _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
@@ -145,7 +151,7 @@ class Done(NamedTuple):
     """The CPU time that the search process has used. The servers under test are not included."""
 
 
-Message: TypeAlias = Caught | Fatal | Stopped | Untried | Done | InternalError
+Message: TypeAlias = Caught | Deviation | Fatal | Stopped | Untried | Done | InternalError
 
 
 def search(task: Search, out: Connection) -> None:
@@ -194,7 +200,10 @@ class Searcher:
                 if task.command and task.need is not Need.CLUSTER:
                     server = stack.enter_context(OwnedServer(task.command, task.url or None))
                     self._control = stack.enter_context(OwnedServer(task.control)) if task.control else None
-                self._run_search(server)
+                if task.part is Part.DEGRADED:
+                    self._search_degraded_clusters()
+                else:
+                    self._run_search(server)
         except TargetError as error:
             self._send(Stopped(task.need, str(error)))
         except Exception as error:  # noqa: BLE001 (the parent reports it)
@@ -223,6 +232,20 @@ class Searcher:
         if server is None or task.need is not Need.RESTARTS:
             return target
         return target.with_owned_server(*filter(None, (server, self._control)))._replace(factors=RESTARTING)
+
+    def _search_degraded_clusters(self) -> None:
+        task = self._task
+        candidate, control = (partial(play_on_processes, each) for each in (task.command, task.control))
+        rounds = DegradedSearch(candidate, control, task.seed, self._send)
+        try:
+            rounds.run(
+                _DEGRADED_AT_ONCE if task.cores >= 1 else 1,
+                lambda: not self._is_timed_out_or_orphaned(_DEGRADED_RESERVE * task.seconds),
+                self._is_timed_out_or_orphaned,
+            )
+        finally:
+            done = self._done._replace(played=rounds.played, examined=rounds.examined, random=rounds.examined)
+            self._done = done._replace(unconfirmed=rounds.unconfirmed, dropped={Dropped.CHANCE: rounds.dropped})
 
     def _run_search(self, server: OwnedServer | None) -> None:
         task, target = self._task, self._make_target(server)

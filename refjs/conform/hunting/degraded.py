@@ -1,0 +1,184 @@
+"""Compares a candidate with a control on degraded clusters (``generator.degraded``).
+
+Each round starts one new cluster of each, and plays the same lanes on both. A lane whose outcomes differ joins the
+next rounds of its state, beside new lanes, until the counts prove the difference or rule it out. The candidate is not
+blamed if it serves a request that the control leaves unanswered.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import closing
+from itertools import count
+from random import Random
+from typing import Final, NamedTuple, TypeAlias, final
+
+from msgspec.structs import replace
+
+from refjs.conform.clusters.actions import Action, ClusterTrace, Layout, Outcomes, Verb
+from refjs.conform.clusters.comparison import Difference
+from refjs.conform.clusters.lanes import play_lanes
+from refjs.conform.clusters.servers import Processes
+from refjs.conform.clusters.views import ADVISORIES, UNAVAILABLE, Probe, get_nested_field
+from refjs.conform.control_counts import Counts, Side
+from refjs.conform.deviation import Deviation
+from refjs.conform.differences import diff_message_parts, exact_pattern
+from refjs.conform.generator.degraded import STATES, State, draw_lane
+from refjs.conform.hunting.on_clusters import ClusterCrashError
+from refjs.conform.link import TargetError
+from refjs.conform.matching import Json
+from refjs.conform.reports import failures
+
+Lanes: TypeAlias = Sequence[Sequence[Action]]
+Play: TypeAlias = Callable[[Layout, Lanes], list[list[Json]]]
+"""Plays lanes on a new cluster, and returns their outcomes."""
+
+_NEW_LANES: Final = 40
+_FAILED_MAX: Final = 3
+
+
+def play_on_processes(command: str, layout: Layout, lanes: Lanes) -> list[list[Json]]:
+    """Play lanes on a new cluster that ``command`` starts. Raise ``ClusterCrashError`` if a server exits by itself."""
+    with closing(Processes(layout, command)) as servers:
+        servers.start_all_servers()
+        try:
+            return play_lanes(servers, lanes)
+        finally:
+            for each in servers.group.servers.values():
+                if each.has_exited:
+                    raise ClusterCrashError(each.crash_log() or "", (), is_control=False)
+
+
+def describe_lane_failure(trace: ClusterTrace) -> Deviation:
+    """Return the failure for a lane that ends with its difference."""
+    assert trace.outcomes is not None, "only a lane has outcomes"
+    last, expected, actual = trace.actions[-1], trace.outcomes.control, trace.outcomes.candidate
+    field = next(iter(diff_message_parts({"json": exact_pattern(expected)}, {"json": actual}, {})))
+    probe = Probe(last.subject, last.server) if last.do is Verb.LOOK else None
+    return failures.failure_from_cluster_diff(Difference(trace, probe, field, expected, actual, 0))
+
+
+class _Suspect(NamedTuple):
+    """A lane up to its first difference."""
+
+    trace: ClusterTrace
+    counts: Counts
+
+
+@final
+class DegradedSearch:
+    """Plays rounds on ``candidate`` and ``control``, and passes each proven difference to ``report``."""
+
+    def __init__(
+        self,
+        candidate: Play,
+        control: Play,
+        seed: int,
+        report: Callable[[Deviation], None],
+        states: Sequence[State] = STATES,
+    ) -> None:
+        self._plays = candidate, control
+        self._chance = Random(seed)  # noqa: S311 - not a secret
+        self._report = report
+        self._numbers = count(1)
+        self._waiting = [*states]
+        """The states that have no round in progress, in the order of their turns."""
+        self._suspects: dict[str, dict[str, _Suspect]] = {each.name: {} for each in states}
+        self._proven: set[tuple[str, str]] = set()
+        self.examined = self.played = self.dropped = 0
+
+    @property
+    def unconfirmed(self) -> int:
+        """The number of differences that are neither proven nor ruled out."""
+        return sum(map(len, self._suspects.values()))
+
+    def run(self, at_once: int, wants_new: Callable[[], bool], is_over: Callable[[], bool]) -> None:
+        """Play ``at_once`` rounds at a time. Raise ``TargetError`` if the first rounds all fail."""
+        running: dict[Future[list[list[Json]]], tuple[State, Lanes, Future[list[list[Json]]]]] = {}
+        failed = 0
+        with ThreadPoolExecutor(2 * at_once) as pool:
+            while True:
+                due = [each for each in self._waiting if wants_new() or self._suspects[each.name]]
+                for state in [] if is_over() else due[: at_once - len(running)]:
+                    self._waiting.remove(state)
+                    lanes = self._choose_lanes(state, _NEW_LANES if wants_new() else 0)
+                    ours, theirs = (pool.submit(play, state.layout, lanes) for play in self._plays)
+                    running[ours] = state, lanes, theirs
+                if not running:
+                    return
+                for ours in wait(running, return_when=FIRST_COMPLETED).done:
+                    state, lanes, theirs = running.pop(ours)
+                    self._waiting.append(state)
+                    if isinstance(crash := ours.exception(), ClusterCrashError):
+                        self._report(failures.failure_from_cluster_crash(_join_lanes(state, lanes), crash.log))
+                    try:
+                        self._judge_round(state, lanes, ours.result(), theirs.result())
+                    except TargetError:
+                        failed += 1
+                        if failed >= _FAILED_MAX and not self.played:
+                            raise
+
+    def _choose_lanes(self, state: State, new: int) -> Lanes:
+        suspects = [each.trace.actions for each in self._suspects[state.name].values()]
+        return [*suspects, *(draw_lane(self._chance, state, f"S{next(self._numbers)}") for _ in range(new))]
+
+    def _judge_round(self, state: State, lanes: Lanes, ours: list[list[Json]], theirs: list[list[Json]]) -> None:
+        suspects = self._suspects[state.name]
+        known = [*suspects.items()]
+        self.played, self.examined = self.played + len(lanes), self.examined + len(lanes) - len(known)
+        for (symptom, (trace, before)), one, other in zip(known, ours, theirs, strict=False):
+            shown = trace.outcomes and trace.outcomes.candidate
+            counts = before.add_round(on_candidate=one[-1] == shown, on_control=other[-1] == shown)
+            suspects[symptom] = _Suspect(trace, counts)
+            if counts.is_proven:
+                self._proven.add((state.name, symptom))
+                self._report(replace(describe_lane_failure(trace), counts=counts))
+            if not counts.needs_round:
+                self.dropped += not counts.is_proven
+                del suspects[symptom]
+        for lane, one, other in [*zip(lanes, ours, theirs, strict=True)][len(known) :]:
+            at = next((at for at, each in enumerate(one) if not _is_as_good(lane[at], each, other[at])), None)
+            # A difference before the state's actions belongs to the searches on healthy clusters.
+            if at is not None and state.actions[-1] in lane[1:at]:
+                self._add_suspect(state, lane[: at + 1], Outcomes(candidate=one[at], control=other[at]))
+
+    def _add_suspect(self, state: State, lane: Sequence[Action], outcomes: Outcomes) -> None:
+        last, sides = lane[-1], (outcomes.candidate, outcomes.control)
+        differing = [
+            {name: each[name] for name in each if _differs(name, *sides)} for each in sides if isinstance(each, dict)
+        ]
+        view = last.name if last.do is not Verb.LOOK else last.subject + last.server * (last.subject != ADVISORIES)
+        symptom = json.dumps([view, differing], sort_keys=True)
+        if (state.name, symptom) not in self._proven:
+            is_better = outcomes.control == UNAVAILABLE and get_nested_field(outcomes.candidate, "error") is None
+            trace = ClusterTrace(layout=state.layout, actions=lane, outcomes=outcomes)
+            suspect = _Suspect(trace, Counts(Side.AVAILABLE if is_better else Side.UNASKED))
+            self._suspects[state.name].setdefault(symptom, suspect)
+
+
+def _is_as_good(action: Action, ours: Json, theirs: Json) -> bool:
+    """Return whether two outcomes agree. The candidate need not repeat an advisory as often as the control does."""
+    if action.subject == ADVISORIES and isinstance(ours, dict) and isinstance(theirs, dict):
+        return ours.keys() == theirs.keys() and all(int(str(ours[each])) <= int(str(theirs[each])) for each in ours)
+    return ours == theirs
+
+
+def _differs(name: str, one: Json, other: Json) -> bool:
+    """Return whether a field tells two outcomes apart. The numbers of a success do not, if the other has failed."""
+    if not isinstance(one, dict) or not isinstance(other, dict) or "error" in one or "error" in other:
+        return name == "error"
+    return one.get(name) != other.get(name)
+
+
+def _join_lanes(state: State, lanes: Lanes) -> ClusterTrace:
+    """Return one lane with the requests of all, for a crash that any of them may have caused."""
+    parts = [
+        (lane[1 : lane.index(state.actions[0])], lane[lane.index(state.actions[0]) + len(state.actions) :])
+        for lane in lanes
+    ]
+    before, after = ([action for part in each for action in part] for each in zip(*parts, strict=True))
+    return ClusterTrace(
+        layout=state.layout, actions=[lanes[0][0], *before, *state.actions, *after], outcomes=Outcomes()
+    )

@@ -1,0 +1,125 @@
+"""The search on degraded clusters finds a planted fault, and the recorded differences still hold."""
+
+from __future__ import annotations
+
+import json
+import re
+from itertools import count
+from pathlib import Path
+from random import Random
+from typing import Final
+
+import pytest
+
+from refjs.conform.clusters.actions import ClusterTrace, Layout, Verb, cluster_trace_from_json
+from refjs.conform.clusters.lanes import play_lanes
+from refjs.conform.clusters.servers import Cores
+from refjs.conform.clusters.views import UNAVAILABLE
+from refjs.conform.deviation import Deviation
+from refjs.conform.generator.degraded import STATES, draw_lane
+from refjs.conform.hunting import degraded
+from refjs.conform.hunting.degraded import DegradedSearch, Lanes, Play, play_on_processes
+from refjs.conform.matching import Json
+from refjs.conform.reports import scripts
+from refjs.conform.reports.summary import describe_failure
+from refjs.core.types.profile import DEFAULT
+from tests.search.bug_yield import start_command
+
+LANES: Final = {
+    path.stem: trace
+    for path in sorted(Path(__file__).parent.glob("cluster_differences/*.json"))
+    if (trace := cluster_trace_from_json(json.loads(path.read_bytes()))).outcomes
+}
+
+
+def play_on_cores(layout: Layout, lanes: Lanes) -> list[list[Json]]:
+    return play_lanes(Cores(layout, DEFAULT), lanes)
+
+
+def search(candidate: Play, control: Play, state: str) -> tuple[list[Deviation], DegradedSearch]:
+    """Play one round of new lanes, and the rounds that confirm its differences."""
+    found: list[Deviation] = []
+    rounds = DegradedSearch(candidate, control, 1, found.append, [each for each in STATES if each.name == state])
+    rounds.run(1, lambda: not rounds.played, lambda: False)
+    return found, rounds
+
+
+def answer_publishes_with(outcome: Json, every: int = 1) -> Play:
+    """Return a cluster that has the given outcome for all publishes after the fault, in one of ``every`` rounds."""
+    rounds = count()
+
+    def play(_: Layout, lanes: Lanes) -> list[list[Json]]:
+        is_shown = next(rounds) % every == 0
+        return [
+            [
+                outcome if is_shown and each.do is Verb.PUBLISH and Verb.STOP in [one.do for one in lane[:at]] else {}
+                for at, each in enumerate(lane)
+            ]
+            for lane in lanes
+        ]
+
+    return play
+
+
+def test_the_lanes_send_every_request_of_the_api() -> None:
+    """Each endpoint for streams, consumers and servers occurs in some lane."""
+    chance = Random(1)
+    subjects = [each.subject for _ in range(2000) for each in draw_lane(chance, STATES[1], "S")]
+    names = {re.sub(r"^\$JS\.API\.|\.(SR?|[CD])\b|\.\{account\}", "", each) for each in subjects}
+    stream = "CREATE UPDATE DELETE INFO NAMES LIST PURGE MSG.GET MSG.DELETE SNAPSHOT RESTORE CANCEL_MOVE"
+    consumer = "CREATE DELETE INFO NAMES LIST PAUSE RESET UNPIN"
+    both = "LEADER.STEPDOWN PEER.REMOVE PEER.EVACUATE"
+    others = "INFO DIRECT.GET META.LEADER.STEPDOWN META.RESCUE SERVER.REMOVE SERVER.EVACUATE ACCOUNT.STREAM.MOVE"
+    wanted = {f"STREAM.{each}" for each in f"{stream} {both}".split()} | {*others.split()}
+    assert (wanted | {f"CONSUMER.{each}" for each in f"{consumer} {both}".split()}) - names == set()
+
+
+def test_an_unanswered_request_is_a_finding_only_if_the_control_answers_it() -> None:
+    """With the sides swapped, the difference is listed as a fix."""
+    silent, working = answer_publishes_with(UNAVAILABLE), answer_publishes_with({})
+    ((worse,), _), ((better,), _) = search(silent, working, "stopped"), search(working, silent, "stopped")
+    assert [each.counts and (each.counts.is_fix, each.counts.rounds) for each in (worse, better)] == [
+        (False, 6),
+        (True, 6),
+    ]
+
+
+def test_a_difference_in_few_rounds_is_dropped() -> None:
+    """Elections make two correct clusters differ now and then."""
+    found, rounds = search(answer_publishes_with(UNAVAILABLE, every=5), answer_publishes_with({}), "stopped")
+    assert (found, rounds.dropped, rounds.unconfirmed) == ([], 1, 0)
+
+
+@pytest.mark.long
+def test_a_removed_server_that_keeps_jetstream_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The candidate has the fault of refjs 0.4.0. The report names the page, and has a reproduction."""
+
+    def play_with_fault(layout: Layout, lanes: Lanes) -> list[list[Json]]:
+        servers = Cores(layout, DEFAULT)
+        servers.cluster.nodes["n3"]._stop_jetstream_after_removal = lambda: None  # type: ignore[method-assign]
+        return play_lanes(servers, lanes)
+
+    monkeypatch.setattr(degraded, "_NEW_LANES", 60)
+    found, _ = search(play_with_fault, play_on_cores, "removed")
+    (finding, *_) = [each for each in found if each.title == "n3"]
+    assert "of n3" in describe_failure(finding)
+    assert '"outcomes"' in scripts.reproduction_script(finding, None).replace("'", '"')
+
+
+@pytest.mark.parametrize("name", LANES)
+def test_refjs_has_the_recorded_outcome(name: str) -> None:
+    """The lists in docs/lists give the reason for each of these lanes."""
+    lane = LANES[name]
+    assert lane.outcomes is not None
+    assert play_on_cores(lane.layout, [lane.actions])[0][-1] == lane.outcomes.candidate
+
+
+@pytest.mark.slow
+@pytest.mark.peer("2.15.4")
+@pytest.mark.parametrize("name", LANES)
+def test_nats_server_has_the_recorded_outcome_in_some_play(name: str, nats_server_binary: Path) -> None:
+    """A release that changes the outcome must also change the list."""
+    lane: ClusterTrace = LANES[name]
+    assert lane.outcomes is not None
+    plays = (play_on_processes(start_command(nats_server_binary), lane.layout, [lane.actions]) for _ in range(3))
+    assert any(each[0][-1] == lane.outcomes.control for each in plays)
