@@ -132,4 +132,5 @@ def test_generated_list_matches_its_source(name: str) -> None:
 def test_every_stored_difference_is_listed() -> None:
     """A reader who meets the ID of a known difference finds it in a list, and each listed trace can be played."""
     listed = {name for each in (*lists.load_bugs(), *lists.load_differences()) for name in each.traces}
-    assert listed == {each.id for each in load_known_differences()}
+    of_clusters = {each.stem for each in ROOT.glob("tests/conform/cluster_differences/*.json")}
+    assert listed == {each.id for each in load_known_differences()} | of_clusters

@@ -73,6 +73,8 @@ class Copier:
             if self.origin and self.consumer and self.consumer.config.inactive_threshold > 0:
                 self.origin.start_reader_timer(self.consumer)
             self.origin = self.consumer = None
+        if self.is_mirror and self.consumer:  # The mirror starts copying again (STR-MIR-014).
+            self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
 
     def _build_origin_consumer_config(self, origin: JetStream) -> ConsumerConfig:
         """Return the settings of the consumer on the origin.

@@ -12,7 +12,7 @@ from sim.checkers.evidence import Evidence, Publish, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
-from sim.histories.records import Acked, Action, Delivered, Outcome, Pulled, Unlogged
+from sim.histories.records import Acked, Action, Delivered, Mark, Outcome, Position, Pulled, Unlogged
 from sim.world.world import NEVER
 
 C3: Final = "the ack floor never decreases and covers only delivered and acknowledged messages"
@@ -196,9 +196,12 @@ def _find_missed_redeliveries(evidence: Evidence, interest: Interest, due: list[
     given, led = _find_unacked_messages(evidence, interest), election_deadline(evidence)
     limit, bound = evidence.ended_at - interest.terms.longest_wait(), evidence.bounds.leader_ns
     overdue = {seq: each.last for seq, each in given.items() if max(each.heard_at + bound, led) < limit}
-    over = seqs_possibly_at_max_deliver(evidence, interest, overdue) | _find_queued_redeliveries(
-        evidence, interest, overdue
-    )
+    # Only a crash excuses the very last deliveries. Otherwise, a server could count them and send nothing.
+    crashes = [each.at for each in evidence.marks if each.mark in (Mark.KILLED, Mark.POWER_FAILED)]
+    is_cut_short = any(each.at < at for each in overdue.values() for at in crashes)
+    counts = [each.deliveries for each in evidence.of(Position) if each.consumer == interest.name and is_cut_short]
+    over = seqs_possibly_at_max_deliver(evidence, interest, overdue, max(counts, default=0))
+    over |= _find_queued_redeliveries(evidence, interest, overdue)
     return [
         format_violation(
             evidence.ended_at,
@@ -223,13 +226,18 @@ def _find_queued_redeliveries(evidence: Evidence, interest: Interest, overdue: d
     return {seq for seq, last in overdue.items() if last.consumer_seq > turn}
 
 
-def seqs_possibly_at_max_deliver(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered]) -> set[Seq]:
-    """Return the sequences that may have reached ``max_deliver`` through deliveries that no client received."""
+def seqs_possibly_at_max_deliver(
+    evidence: Evidence, interest: Interest, last: dict[Seq, Delivered], made: int = 0
+) -> set[Seq]:
+    """Return the sequences that may have reached ``max_deliver`` through deliveries that no client received.
+
+    Such a delivery leaves a gap before a later one, or before ``made``, the number that the consumer has counted.
+    """
     most = interest.terms.max_deliver
     if most <= 0:
         return set()
     seen = {each.consumer_seq for each in evidence.delivered if each.consumer == interest.name}
-    unseen = [number for number in range(1, max(seen, default=0)) if number not in seen]
+    unseen = [number for number in range(1, max([made + 1, *seen])) if number not in seen]
     over: set[Seq] = set()
     for delivered in sorted(last.values(), key=_delivery_consumer_seq, reverse=True):
         left = max(0, most - delivered.delivery)

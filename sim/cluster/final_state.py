@@ -43,7 +43,7 @@ def record_final_state(history: History, brokers: Mapping[str, Broker], applied:
                 store.last_seq,
                 consumer.config.opt_start_seq,
             )
-            history.add(Position(history.now, server, f"{stream}/{name}", *position))
+            history.add(Position(history.now, server, f"{stream}/{name}", *position, consumer.delivered.consumer_seq))
     record_replica_counters(history, brokers)
     placed: dict[str, tuple[str, ...]] = {}
     for server, broker in brokers.items():

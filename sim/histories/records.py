@@ -533,7 +533,8 @@ class Listed(msgspec.Struct, frozen=True, tag="listed", omit_defaults=True):
 class Position(msgspec.Struct, frozen=True, tag="position", omit_defaults=True):
     """A consumer's final state on a server: last delivered sequence, ack floor, and its stream's last sequence.
 
-    ``start`` is the consumer's configured start sequence, or 0 if none was configured.
+    ``start`` is the consumer's configured start sequence, or 0 if none was configured. ``deliveries`` is the consumer
+    sequence of its last delivery, or 0 if that is unknown.
     """
 
     at: Nanos
@@ -543,6 +544,7 @@ class Position(msgspec.Struct, frozen=True, tag="position", omit_defaults=True):
     floor: Seq
     last_seq: Seq
     start: Seq = 0
+    deliveries: int = 0
 
 
 @final

@@ -190,6 +190,7 @@ class FinalState:
                 consumer.ack_floor.stream_seq,
                 stream.state.last_seq,
                 consumer.config.opt_start_seq,
+                consumer.delivered.consumer_seq,
             )
             for server, streams in held.items()
             for name, stream in streams.items()

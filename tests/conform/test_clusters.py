@@ -29,7 +29,9 @@ from refjs.testing.peer import find_nats_server
 
 THREE: Final = Layout(servers={"n1": ("a",), "n2": ("a",), "n3": ("b",)})
 REFJS: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"
-STORED: Final = sorted(Path(__file__).parents[1].glob("search/open_findings/cluster-*.json"))
+STORED: Final = sorted(
+    each for each in Path(__file__).parent.glob("cluster_differences/*.json") if b'"outcomes"' not in each.read_bytes()
+)
 
 
 def request(endpoint: str, body: object = None, server: str = "") -> Action:

@@ -20,7 +20,7 @@ from tests.released_server import release_of
 from tests.search.bug_yield import start_command
 
 KNOWN: Final = load_known_differences()
-RACES: Final = ("pending-at-removal", "start-time-after-skip")
+RACES: Final = ("ack-floor-after-burst", "pending-at-removal", "start-time-after-skip")
 """The bugs that depend on the order in which two goroutines of nats-server run.
 
 ``start-time-after-skip`` needs a stale value of the server's cached clock, which ticks every 100 ms from the creation

@@ -441,6 +441,20 @@ def test_clearing_a_pause_that_has_ended_rotates_redeliveries_as_in_the_referenc
     assert_agreement(builder)
 
 
+@pytest.mark.req("STR-TRF-006", "STR-MIR-014")
+@pytest.mark.parametrize("name", ["empty-token-after-consumer-deletion", "mirror-first-seq-after-restart"])
+def test_core_and_reference_agree_on_a_trace_that_a_search_found(name: str) -> None:
+    """The core removed a message that another consumer needed, and the reference's mirror did not skip a purge."""
+    comparison = Comparison(read(Path(__file__).with_name("found") / f"reference-{name}.json"))
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
+
+
+@pytest.mark.parametrize("path", sorted(Path(__file__).parent.glob("found/race-*.json")), ids=lambda path: path.stem)
+def test_core_and_reference_agree_where_nats_server_depends_on_timing(path: Path) -> None:
+    """docs/lists/nats-server-bugs.md describes each of these traces."""
+    assert Comparison(read(path)).decide().failure == ""
+
+
 def test_mirror_expires_its_own_message_before_it_copies_the_marker() -> None:
     """Both streams expire the message at the same time, so the republished marker has no previous sequence."""
     found = read(Path(__file__).with_name("found") / "reference-marker-while-mirror-expires.json")

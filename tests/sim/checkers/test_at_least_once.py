@@ -5,7 +5,17 @@ from __future__ import annotations
 from typing import Final
 
 from sim.checkers.verdict import Kind
-from sim.histories.records import AckConfirmed, Acked, ConsumerTerms, Delivered, Record, StreamTerms
+from sim.histories.records import (
+    AckConfirmed,
+    Acked,
+    ConsumerTerms,
+    Delivered,
+    Mark,
+    Marked,
+    Position,
+    Record,
+    StreamTerms,
+)
 from tests.sim.histories import CONSUMER, SECOND, acked, breaks, created, got, holds, published, quiet, verdict
 
 END: Final = quiet(10 * SECOND, 60 * SECOND)
@@ -48,6 +58,18 @@ def test_lost_final_delivery_is_excused_by_a_consumer_sequence_gap() -> None:
     assert verdict("C4", *lost_one).ok
     assert breaks(verdict("C4", *begun, answered(2, 13), got(3, 20, number=3), END), Kind.LIVENESS, "v1", "never deliv")
     assert len(verdict("C4", *begun, got(3, 20, number=4), END).findings) == 1
+
+
+def test_very_last_delivery_is_excused_only_by_a_crash_and_the_final_count() -> None:
+    """No later delivery shows the gap. The consumer must have counted the delivery, and a server must have crashed."""
+    begun = *created(CONSUMER, terms=ConsumerTerms(ack_wait=SECOND, max_deliver=2)), THREE[0], got(1, 11, number=1)
+    begun += (Acked(12, "c1", CONSUMER, 9),)
+    crash = Marked(SECOND, Mark.POWER_FAILED, "n1")
+    one, two = (Position(60 * SECOND, "n1", CONSUMER, 1, 0, 1, deliveries=count) for count in (1, 2))
+
+    assert verdict("C4", *begun, crash, two, END).ok
+    assert breaks(verdict("C4", *begun, crash, one, END), Kind.LIVENESS, "v1", "never deliv")
+    assert breaks(verdict("C4", *begun, two, END), Kind.LIVENESS, "v1", "never deliv")
 
 
 def test_message_exhausted_by_a_lost_delivery_is_not_pending() -> None:

@@ -22,6 +22,7 @@ messages are affected, the leader proposes the requested entry directly.
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable
 from heapq import heapify, heappop, heapreplace, nlargest
 from typing import Final, assert_never, final
@@ -33,6 +34,7 @@ from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.group_restore import RestoringGroup
 from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.core.replica.outcomes import GroupOutcome
+from refjs.core.replica.replica import Replica
 from refjs.core.replica.retention import find_unneeded_messages, is_change_to_interest
 from refjs.core.replica.start_position import start_seq
 from refjs.core.stream.entries import Purge, PurgeRange, Removed, TrimPerSubject, TrimRange
@@ -41,7 +43,9 @@ from refjs.core.stream.incremental_state import Tally
 from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
 from refjs.core.stream.search import is_count_expensive, start_registered_count
 from refjs.core.stream.store import MessageStore, stored_size_for_length
+from refjs.core.subject.grammar import has_no_empty_tokens
 from refjs.core.types.config import ConsumerConfig, DeliverPolicy, Retention, StreamConfig
+from refjs.core.types.rules_level import RULES_7, RulesLevel
 from refjs.core.types.units import Nanos, Seq
 
 PART: Final = 512
@@ -63,6 +67,10 @@ class SweptStream(RestoringGroup):
 
     engine: Engine
     leading: bool
+
+    @abstractmethod
+    def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
+        """Return the highest rules level up to ``wanted`` that every replica can apply."""
 
 
 @final
@@ -201,12 +209,30 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
     def make(start: Seq, end: Seq) -> GroupEntry:
         return ReleaseForConsumer(name, start, end)
 
+    def sweep_after(outcome: GroupOutcome) -> None:
+        answer(outcome)
+        sweep = Sweep(stream, RemoveUnneeded, lambda: len(replica.stream.store), lambda _: None)
+        sweep.propose_next_removal(stream.engine.now)
+
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1
     may_be_large = stream.engine.incremental and is_shared and len(replica.stream.store) > FEW
-    if may_be_large and len(find_unneeded_messages(replica.stream, replica.without(name), FEW)) > FEW:
+    if is_shared and _would_lose_empty_tokens(replica, name) and stream.choose_rules(RULES_7) >= RULES_7:
+        stream.propose(DeleteConsumer(name, keeps_messages=True), sweep_after)
+    elif may_be_large and len(find_unneeded_messages(replica.stream, replica.without(name), FEW)) > FEW:
         Sweep(stream, make, lambda: len(replica.stream.store), finish).propose_next_removal(stream.engine.now)
     else:
         finish(0)
+
+
+def _would_lose_empty_tokens(replica: Replica, name: str) -> bool:
+    """Return whether a plain ``DeleteConsumer`` would remove messages that the other consumers need (STR-TRF-006).
+
+    If none of them has a filter, that entry ignores their interest in a subject with an empty token. Stored logs are
+    replayed by that rule, so the leader avoids the entry instead.
+    """
+    if any(each.filters for each in replica.consumers.values() if each.name != name):
+        return False
+    return not all(has_no_empty_tokens(chain.subject) for chain in replica.stream.store.subjects.values.values())
 
 
 def next_expire_timestamp(swept: SweptStream, now: Nanos) -> Nanos:

@@ -1,4 +1,4 @@
-# C4: a false alarm. The power fails as the last allowed delivery is sent, and no later delivery shows the gap.
+# C4: a false alarm. The power fails as the last allowed delivery is sent. Only the final state shows the gap.
 scenario: configurations
 seed: 3569417233
 setup: {servers: 3, latency_ns: 1000000, weather: {jitter_ns: 100000, loss_ppm: 0, duplicate_ppm: 0, fifo: false}, shape: lan, routes_end: true, quicker: 8, snapshot_entries: 50}

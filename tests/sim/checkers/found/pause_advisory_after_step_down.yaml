@@ -1,4 +1,4 @@
-# M5: a false alarm. A new leader repeats the advisory of a paused consumer, as nats-server does.
+# M5: a new leader repeated the advisory of a paused consumer.
 scenario: traces
 seed: 3752796816
 setup: {servers: 3, latency_ns: 50000, weather: {jitter_ns: 10000, loss_ppm: 0, duplicate_ppm: 0, fifo: false}, shape: lan, routes_end: true, quicker: 8, snapshot_entries: 10, exact_clocks: true}
