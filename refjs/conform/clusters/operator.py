@@ -287,7 +287,8 @@ class Operator:
                 message = subscription.waiting.popleft()[1]
                 if sid == _ADVISORIES:
                     self.advisories.add(decode_utf8_lossless(message.subject))
-                    self.advisory_log += [decode_utf8_lossless(message.subject)] * conn.startswith(f"{self.up[0]} ")
+                    if conn.startswith(f"{self.up[0]} "):
+                        self.advisory_log.append(decode_utf8_lossless(message.subject))
                 elif message.subject.startswith(b"_INBOX.") and not message.subject.endswith(b".backup"):
                     self._responses.setdefault(message.subject, message)
                 else:

@@ -149,7 +149,8 @@ class DegradedSearch:
         differing = [
             {name: each[name] for name in each if _differs(name, *sides)} for each in sides if isinstance(each, dict)
         ]
-        view = last.name if last.do is not Verb.LOOK else last.subject + last.server * (last.subject != ADVISORIES)
+        page = ADVISORIES if last.subject == ADVISORIES else last.subject + last.server
+        view = page if last.do is Verb.LOOK else last.name
         symptom = json.dumps([view, differing], sort_keys=True)
         if (state.name, symptom) not in self._proven:
             is_better = outcomes.control == UNAVAILABLE and get_nested_field(outcomes.candidate, "error") is None

@@ -18,7 +18,6 @@ from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
-from refjs.core.jetstream.api.request_owner import is_empty_move_target
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
@@ -305,7 +304,8 @@ class StreamHost(SweptStream):
             self._pending_answers.queue_update_response(reply, kind)
         else:
             self._pending_answers.queue_already_exists_response(reply)
-        if not self.leading and self.engine.cluster_view.leaderless(assignment) and not is_empty_move_target(self):
+        has_copy = self.replica.revision or not assignment.is_moving_to(self.engine.options.server_name)
+        if not self.leading and has_copy and self.engine.cluster_view.leaderless(assignment):
             self._pending_answers.send_latest()  # The metadata has the change, and the next leader applies it first.
         if self.leading and self.restoring is None:
             self._propose_config_if_stale()
