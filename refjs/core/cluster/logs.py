@@ -439,6 +439,8 @@ class ClusterLogs(Logs):
         files = group.memory_files
         if files is None or not files.is_in_memory or group.wanted == (self._options.me,):
             return True
+        if group.progress is not None:  # The last attempt found no room. ``progress`` is cleared every few seconds.
+            return False
         self.disk.refresh_free_space()
         if files.measure_files() < self.disk.free - self.disk.margin:
             try:

@@ -11,6 +11,8 @@ import pytest
 from refjs.core.raft.config import RaftRules
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
+from tests.core.cluster.test_restores import download_backup, invite, upload
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 SECRET: Final = b"the body of a message"
@@ -94,6 +96,50 @@ def test_a_stream_that_an_earlier_version_stored_keeps_its_messages_through_the_
     assert servers_with_bodies(net) == [holder]
     assert count_messages(restart(net, holder)) == 5
     assert servers_with_bodies(net) == []
+
+
+@pytest.mark.req("CLU-REC-012", "CFG-JS-005")
+def test_the_consumers_survive_a_key_rotation_in_encrypted_form() -> None:
+    """The restart log is encrypted, and rewritten with a new key, like any other log."""
+    net, client = filled(1, keys=ConfiguredKeys(CHACHA, "first", ""))
+    client.api(
+        "CONSUMER.CREATE.S.D", {"stream_name": "S", "config": {"durable_name": "D", "description": SECRET.decode()}}
+    )
+    for keys in (ConfiguredKeys(CHACHA, "second", "first"), ConfiguredKeys(CHACHA, "second", "")):
+        net.keys = keys
+        assert restart(net, *net.names).api("CONSUMER.NAMES.S")["consumers"] == ["C", "D"]
+        assert servers_with_bodies(net) == []
+
+
+@pytest.mark.req("CLU-REC-012", "STR-RST-004")
+def test_a_restored_stream_stays_off_the_disk_and_outlives_a_restart() -> None:
+    """After the restart, the stream does not wait for its backup again."""
+    net, client = filled(1)
+    backup = download_backup(net, client)
+    client.api("STREAM.DELETE.S")
+    assert (
+        upload(client, invite(client, "S", storage="memory", num_replicas=1, subjects=["S"]), backup)["state"][
+            "messages"
+        ]
+        == 5
+    )
+    assert servers_with_bodies(net) == []
+    state = restart(net, *net.names).api("STREAM.INFO.S")["state"]
+    assert (state["messages"], state["consumer_count"]) == (0, 1)
+
+
+@pytest.mark.req("CLU-REC-012", "CLU-REC-011")
+def test_a_scale_up_waits_until_the_disk_has_room_for_the_stream(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failed write would shut JetStream down on that server."""
+    net, client = filled(1)
+    with monkeypatch.context() as large:
+        large.setattr("refjs.core.cluster.memory_streams.MemoryStreamFiles.measure_files", lambda _: 1 << 62)
+        client.api("STREAM.UPDATE.S", config(3))
+        net.run(5 * SECOND)
+        assert client.api("STREAM.INFO.S")["cluster"]["desired"]["status"]["description"] == "waiting for disk space"
+        assert servers_with_bodies(net) == []
+    net.run(5 * SECOND)
+    assert servers_with_bodies(net) == net.names
 
 
 class PowerFailureError(Exception):

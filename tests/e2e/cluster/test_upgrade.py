@@ -275,6 +275,15 @@ def test_a_cluster_of_0_3_0_is_upgraded_under_load(tmp_path: Path, storage: str)
         assert all(map(_is_migrated, cluster.servers.values()))
 
 
+@pytest.mark.slow
+def test_a_cluster_of_0_4_0_is_upgraded_under_load(tmp_path: Path) -> None:
+    """No message or ack of a file stream or a memory stream is lost, also while one server is rolled back."""
+    old = check_out("0.4.0", tmp_path / "old")
+    with MixedCluster(tmp_path, old) as cluster:
+        steps = [("n1", None), ("n2", None), ("n1", old), ("n3", None), ("n1", None)]
+        asyncio.run(_replace_each(cluster, steps, "file", "memory"))
+
+
 def _is_migrated(server: ServerProcess) -> bool:
     return (server.store_dir / "jetstream" / f"{MARKERS}log~{FORMAT}").exists()
 
