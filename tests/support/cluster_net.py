@@ -163,6 +163,7 @@ class ClusterNet(VirtualCluster):
         keys: Keyring | None = None,
         joins: bool = False,
         in_parts: bool = False,
+        stores_all_memory_streams: bool = False,
         outside: Callable[[str], ExternalServices] | None = None,
     ) -> None:
         """Start ``size`` servers, with their election timeouts and heartbeat interval divided by ``haste``.
@@ -175,6 +176,8 @@ class ClusterNet(VirtualCluster):
         self._newcomers: list[str] = []
         self._in_parts = in_parts
         self._haste = haste
+        self.stores_all_memory_streams = stores_all_memory_streams
+        """Whether the next server to start writes a memory stream with one replica to its disk, as 0.4.0 did."""
         self.keys = keys or NoKeys()
         """The keys with which the next server to start encrypts its files."""
         self._tags = tags or {}
@@ -223,6 +226,7 @@ class ClusterNet(VirtualCluster):
             heartbeat=SECOND // self._haste,
             compact_entries=self._compact_entries,
             retain_entries=self._retain_entries,
+            stores_all_memory_streams=self.stores_all_memory_streams,
         )
         disk = self.failing.get(name, self.disks[name])
         crypto, outside = (None, None) if self._outside is None else (LibraryCrypto(), self._outside(name))

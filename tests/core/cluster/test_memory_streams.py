@@ -85,13 +85,10 @@ def test_a_stream_that_is_scaled_up_survives_the_restart_of_every_server() -> No
 
 
 @pytest.mark.req("CLU-REC-012")
-def test_a_stream_that_an_earlier_version_stored_keeps_its_messages_through_the_upgrade(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_stream_that_an_earlier_version_stored_keeps_its_messages_through_the_upgrade() -> None:
     """The messages then leave the disk."""
-    with monkeypatch.context() as earlier:
-        earlier.setattr("refjs.core.cluster.memory_streams.MemoryStreamFiles.move_to_memory", lambda *_: None)
-        net, _ = filled(1, compact_entries=4)
+    net, _ = filled(1, compact_entries=4, stores_all_memory_streams=True)
+    net.stores_all_memory_streams = False
     holder = net.leader("/S-")
     assert servers_with_bodies(net) == [holder]
     assert count_messages(restart(net, holder)) == 5
@@ -129,15 +126,19 @@ def test_a_restored_stream_stays_off_the_disk_and_outlives_a_restart() -> None:
 
 
 @pytest.mark.req("CLU-REC-012", "CLU-REC-011")
-def test_a_scale_up_waits_until_the_disk_has_room_for_the_stream(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_scale_up_waits_until_the_disk_has_room_for_the_stream() -> None:
     """A failed write would shut JetStream down on that server."""
-    net, client = filled(1)
-    with monkeypatch.context() as large:
-        large.setattr("refjs.core.cluster.memory_streams.MemoryStreamFiles.measure_files", lambda _: 1 << 62)
-        client.api("STREAM.UPDATE.S", config(3))
-        net.run(5 * SECOND)
-        assert client.api("STREAM.INFO.S")["cluster"]["desired"]["status"]["description"] == "waiting for disk space"
-        assert servers_with_bodies(net) == []
+    net, _ = filled(1)
+    holder = net.leader("/S-")
+    disk = net.failing[holder] = DoomedDisk(net.disks[holder])
+    client = restart(net, holder)
+    client.store("S", SECRET * 40_000)
+    disk.free = (32 << 20) + (512 << 10)  # The margin, and less than the message.
+    client.api("STREAM.UPDATE.S", config(3))
+    net.run(5 * SECOND)
+    assert client.api("STREAM.INFO.S")["cluster"]["desired"]["status"]["description"] == "waiting for disk space"
+    assert servers_with_bodies(net) == []
+    disk.free = 1 << 30
     net.run(5 * SECOND)
     assert servers_with_bodies(net) == net.names
 
@@ -147,10 +148,13 @@ class PowerFailureError(Exception):
 
 
 class DoomedDisk:
-    """A disk whose server dies at the write number ``left``."""
+    """A disk whose server dies at the write number ``left``, and which reports ``free`` bytes."""
 
     def __init__(self, disk: MemoryDisk) -> None:
-        self.disk, self.left = disk, -1
+        self.disk, self.left, self.free = disk, -1, 1 << 30
+
+    def space(self) -> tuple[int, int]:
+        return self.free, 1 << 31
 
     def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - a method of the disk
         if name in ("replace", "remove", "append", "link"):

@@ -29,7 +29,7 @@ def filled(
     replicas: int, compact_entries: int = 10_000, stored: int = STORED, storage: str = "file"
 ) -> tuple[ClusterNet, Client, str]:
     """Return a cluster with a stream, a client of a server that does not lead it, and the stream's leader."""
-    net = cluster(compact_entries=compact_entries)
+    net = cluster(compact_entries=compact_entries, stores_all_memory_streams=True)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas, "storage": storage})
     for number in range(1, stored + 1):
@@ -96,14 +96,7 @@ def test_a_damaged_log_entry_costs_a_single_replica_one_message(tenth: int) -> N
     net.check()
 
 
-@pytest.fixture
-def memory_streams_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Write a memory stream with one replica to the disk, as refjs 0.4.0 did."""
-    monkeypatch.setattr("refjs.core.cluster.memory_streams.MemoryStreamFiles.move_to_memory", lambda *_: None)
-
-
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-@pytest.mark.usefixtures("memory_streams_on_disk")
 @pytest.mark.parametrize("storage", ["memory", "file"])
 def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -> None:
     """A checkpoint that is corrupt in one place is repaired at the restart, and a warning is logged."""
@@ -125,7 +118,6 @@ def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-@pytest.mark.usefixtures("memory_streams_on_disk")
 def test_readable_part_of_a_badly_damaged_checkpoint_is_served() -> None:
     """The messages before and after the damage are intact, and the log names the lost ones."""
     net, client, keeper = filled(replicas=1, compact_entries=10, stored=198, storage="memory")
