@@ -112,7 +112,14 @@ class Hub:
     # -- test servers ---------------------------------------------------------------------------------------------
 
     async def open_sandbox(
-        self, size: int, clock: TestClock, *, seed: int | None, sync_always: bool, base: ServerOptions
+        self,
+        size: int,
+        clock: TestClock,
+        *,
+        seed: int | None,
+        sync_always: bool,
+        base: ServerOptions,
+        first_port: int = 0,
     ) -> Sandbox:
         """Open the ports of a new test server. The caller must then call ``Sandbox.replace_clock_and_brokers``."""
         if len(self.sandboxes) > _SANDBOXES_MAX:
@@ -133,7 +140,7 @@ class Hub:
         handler = loop.get_exception_handler()
         try:
             for member in sandbox.members:
-                port = self._find_free_port(base.host)
+                port = first_port if first_port and member is sandbox.members[0] else self._find_free_port(base.host)
                 monitor = MonitorConfig(host=base.monitor.host, port=self._find_free_port(base.host, but=port))
                 own = replace(options, name=member.name, port=port, monitor=monitor)
                 member.server = Server(own, self._silent_log, None, member)

@@ -81,6 +81,12 @@ class Traffic:
         self._down = ClientParser()
         self._requests: dict[bytes, tuple[Event, str]] = {}
 
+    @property
+    def has_unanswered_request(self) -> bool:
+        """Whether the application may still wait for a response. No official client waits longer than ten seconds."""
+        last = next(reversed(self._requests.values()), None)
+        return last is not None and self._journal.clock() - last[0].at < 10 * SECOND
+
     def _update_digest(self, data: bytes) -> None:
         self._journal.digest.update(b"%d %b" % (self._journal.clock(), data))
 

@@ -6,8 +6,7 @@ import json
 import shlex
 from argparse import Namespace
 from collections.abc import Iterable
-from itertools import count, islice
-from pathlib import Path
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -16,17 +15,15 @@ from rich.text import Text
 from refjs.core.types.guarantee import ON_NATS_SERVER
 from refjs.support.budget import Budget
 from refjs.support.lazy_names import missing_extra_message
-from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.app.timeline import timeline
 from sim.app_search import Observations, first_failure
 from sim.bad_input import BadInputError
-from sim.checkers.headline import describe_failure, describe_result
+from sim.checkers.headline import describe_result
 from sim.checkers.verdict import Exit, Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.commands.verdict_table import format_result_json, print_headline
 from sim.limits import INT64_MAX
-from sim.programs.plan import FaultKind, load_program_plan
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.custom import load_application
 from sim.wording import format_count
@@ -34,15 +31,14 @@ from sim.world.setup import Setup
 
 _SEEDS: Final = 100
 _REMARKS_MAX: Final = 5
-_PROGRAM_FAILURES: Final = {Kind.SAFETY: "exit", Kind.LIVENESS: "stalled", Kind.STUCK: "simulator"}
-"""The name in ``HARMS`` for each verdict on a command."""
+_ONLY_WITH_EXEC: Final = ("kill", "jobs", "timeout", "plan", "level", "port", "fail_fast")
 
 
 def run_app(args: Namespace) -> int:
-    """Run the seeds in order until one fails. Print that failure's timeline, and save its plan if requested."""
+    """Run the seeds in order. Print the timeline of a failure, and save its plan if requested."""
     if (args.application is None) == (args.exec is None):
         raise BadInputError("name either a Python application as FILE.py:FUNCTION, or a command with --exec")
-    for name in ("kill", "jobs", "timeout", "plan") if args.exec is None else ("stop_after", "only_assertions", "args"):
+    for name in _ONLY_WITH_EXEC if args.exec is None else ("stop_after", "only_assertions", "args"):
         if getattr(args, name):
             raise BadInputError(f"--{name.replace('_', '-')} applies only {'without' if args.exec else 'with'} --exec")
     if args.out:
@@ -69,7 +65,7 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         seen.on_failure = lambda seed: progress.update(description=f"seed {seed} fails; reducing its faults")
         found = first_failure(scenario, Budget(args.budget).limit(seeds), args.profile, progress.advance, seen)
     if found is None:
-        return _print_success(args, progress.completed, format_count(progress.completed, "seed"), seen)
+        return _print_success(args, progress.completed, seen)
     seed, failing = found
     if args.out:
         args.out.write_text(plan_with_result(failing).dump(), encoding="utf-8")
@@ -101,50 +97,20 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
 
 def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) -> int:
     try:
-        from sim.programs.search import REPLAYS, ProgramSearch  # noqa: PLC0415 - it needs the server's packages
+        from sim.commands.exec_command import search_command  # noqa: PLC0415 - it needs the server's packages
     except ModuleNotFoundError as error:
         raise BadInputError(missing_extra_message("--exec", "server", error.name or "")) from error
-    plan, without = args.plan and load_program_plan(args.plan), list_disabled_guarantees(setup)
-    if plan is not None:
-        plan = msgspec.structs.replace(plan, without=without or plan.without)
-        if not args.kill and any(each.fault is FaultKind.KILL_PROGRAM for each in plan.faults):
-            raise BadInputError("the plan kills the command; add --kill to allow that")
-    with (
-        sigterm_as_interrupt(),
-        Progress("running the command", None if plan else args.seeds, unit="seeds") as progress,
-    ):
-        search = ProgramSearch(args.exec, without, args.kill, args.jobs or 1, args.timeout, progress.advance)
-        found = search.find_failure(seeds, plan, Budget(args.budget))
-    if found is None:
-        passed = 1 if plan else progress.completed
-        runs = f"{REPLAYS} replays" if plan else format_count(passed, "seed")
-        faults = format_count(search.faults, "fault")
-        return _print_success(args, passed, f"{runs} with {faults}", Observations(search.used_guarantees))
-    run, names = found.run, (Path(f"refjs-plan-{number}.yaml") for number in count(1))
-    out = args.out or args.plan or next(each for each in names if not each.exists())
-    lines, seed = run.format_timeline(is_whole=args.verbose), run.plan.seed
-    if args.json:
-        result = {"verdict": run.kind, "seed": seed, "plan": run.plan, "timeline": lines, "plan_file": str(out)}
-        print(msgspec.json.encode(result | {"replays": (found.recurred, REPLAYS)}).decode())
-    else:
-        lines += [] if run.plan.faults else ["No fault was needed."]
-        lines.append(f"The failure recurred in {found.recurred} of {REPLAYS} replays.")
-        purpose = "To repeat it" if args.verbose else "To see every event"
-        lines.append(f"{purpose}, add: --plan {shlex.quote(str(out))} --verbose")
-        _print_failing_run(run.kind, describe_failure(run.kind, [_PROGRAM_FAILURES[run.kind]]), seed, lines)
-    if out != args.plan:
-        out.write_text(run.plan.to_yaml(), encoding="utf-8")
-    return Exit[run.kind.name]
+    return search_command(args, list_disabled_guarantees(setup), seeds)
 
 
-def _print_success(args: Namespace, passed: int, runs: str, seen: Observations) -> int:
+def _print_success(args: Namespace, passed: int, seen: Observations) -> int:
     used = sorted(seen.used_guarantees)
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
         more = {name: value for name, value in optional.items() if value}
         print(json.dumps({"verdict": "ok", "seeds": passed} | more))
         return Exit.OK
-    print_headline(make_console(), Kind.OK, f"passed: the application survived {runs}")
+    print_headline(make_console(), Kind.OK, f"passed: the application survived {format_count(passed, 'seed')}")
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
     for remark, seeds in islice(seen.remarks.items(), _REMARKS_MAX):

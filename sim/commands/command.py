@@ -123,10 +123,11 @@ def _add_app_command(commands: SubParsers) -> None:
         2: "the input is invalid, or the application cannot be tested in this way",
         3: "failed: an assertion failed, main raised an exception, or the command's exit code was not 0",
         4: "failed: the application did not end",
-        5: "inconclusive: refjs had an internal error, which says nothing about the application",
+        5: "inconclusive: refjs had an internal error, no fault happened, or a command's failure did not recur",
     }
-    examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -count=1 ./...' --budget 10m"]
-    does, about = "run your own application under faults", "The search stops at the first failure, and shrinks it."
+    examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...' --level mild"]
+    does = "run your own application under faults"
+    about = "A Python search stops at the first failure. With --exec, all seeds run. Failures are shrunk."
     parser = add_command(commands, "app", does, about=about, examples=examples, exit_codes=_ALWAYS | codes)
     which = "a Python script, or its async function, which takes the server URLs or reads NATS_URL"
     parser.add_argument("application", nargs="?", metavar="FILE.py:FUNCTION", help=which)
@@ -146,9 +147,32 @@ def _add_app_command(commands: SubParsers) -> None:
     add("--args", metavar="WORDS", help="the program's own arguments, as in --args='-n 5 orders'")
     how = "search on if a fault makes main raise an exception other than an assertion"
     add("--only-assertions", action="store_true", help=how)
+    _add_exec_options(parser)
+    output = parser.add_argument_group("output")
+    how = "save the shrunk plan of a failure (default with --exec: refjs-plan-N.yaml)"
+    output.add_argument("--out", type=Path, metavar="FILE", help=how)
+    how = (
+        "print the result as one JSON object; a failure has verdict, seed, plan and timeline, and with --exec also"
+        " plan_file, replays (the numbers of failures and attempts), and the list of all failures"
+    )
+    vocabulary.add_json_option(output, how)
+    output.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
+    newer = ("--budget", "--seed", "--release", "--stop-after", "--args", "--only-assertions", "--port", "--fail-fast")
+    keep_abbreviations(parser, *newer)
+    parser.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
+
+
+def _add_exec_options(parser: ArgumentParser) -> None:
     how = "run a command in real time, against a new test cluster for each seed"
     add = parser.add_argument_group("any language", how).add_argument
     add("--exec", metavar="COMMAND", help="a shell command that connects to NATS_URL and exits with 0")
+    how = (
+        "mild: only faults that a client library absorbs, which suits an existing test suite; moderate: faults that"
+        " need retries and idempotence, but none in set-up or clean-up; severe: API requests too (default)"
+    )
+    add("--level", choices=("mild", "moderate", "severe"), help=how)
+    add("--port", type=make_count_parser(65_535), help="the first server's port, for a command with a fixed address")
+    add("--fail-fast", action="store_true", help="stop at the first seed that fails")
     add("--kill", action="store_true", help="allow faults that kill the command with SIGKILL and start it again")
     how = "runs at a time (default: 1, because a command may use fixed ports or files; at most 64)"
     add("--jobs", type=make_count_parser(64), metavar="N", help=how)
@@ -156,20 +180,9 @@ def _add_app_command(commands: SubParsers) -> None:
         "when a run counts as stalled (default: 90 s plus three times the run without faults, and 600 s for that run"
         " or a saved plan)"
     )
-    add("--timeout", type=seconds, metavar="SECONDS", help=how)
+    add("--timeout", type=make_count_parser(86_400), metavar="SECONDS", help=how)
     how = "play a saved plan three times instead of searching; a plan holds no command, so pass --exec too"
     add("--plan", type=Path, metavar="FILE", help=how)
-    output = parser.add_argument_group("output")
-    how = "save the shrunk plan of a failure (default with --exec: refjs-plan-N.yaml)"
-    output.add_argument("--out", type=Path, metavar="FILE", help=how)
-    how = (
-        "print the result as one JSON object; a failure has verdict, seed, plan and timeline, and with --exec also"
-        " plan_file and replays (the numbers of failures and attempts)"
-    )
-    vocabulary.add_json_option(output, how)
-    output.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
-    keep_abbreviations(parser, "--budget", "--seed", "--release", "--stop-after", "--args", "--only-assertions")
-    parser.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
 
 
 def _add_whatif_command(commands: SubParsers) -> None:

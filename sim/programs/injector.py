@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -21,7 +21,8 @@ from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
 from refjs.explain.rules.phrases import printable
 from sim.app.traffic import EVENTS_MAX, Journal, Traffic
-from sim.programs.plan import FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
+from sim.programs.idle import QUIET, Activity
+from sim.programs.plan import MILD_FAULTS, FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
 
 _EFFECTS: Final[dict[FaultKind, tuple[Action | None, str]]] = {
     FaultKind.LOST_REPLY: (Action.LOSE_REPLY, "the server handles it, but the reply is lost"),
@@ -34,9 +35,12 @@ _EFFECTS: Final[dict[FaultKind, tuple[Action | None, str]]] = {
     FaultKind.KILL_LEADER: (Action.LOSE_REPLY, "the leader is killed before it replies"),
     FaultKind.PAUSE_LEADER: (None, "the leader pauses"),
     FaultKind.KILL_PROGRAM: (None, "the program is killed, and starts again"),
+    FaultKind.SLOW_SERVER: (None, "the program's server pauses"),
+    FaultKind.RECONNECT: (None, "the connection breaks while it is idle"),
 }
 """The rule that each fault applies to its message, and the fault's description."""
 _REDELIVERY_DELAY: Final = 200 * MILLISECOND
+_PONG_POLL: Final = 3 * MILLISECOND
 
 
 @final
@@ -54,6 +58,7 @@ class Injector:
         self._waiting = list(plan.faults)
         self._counts = Counter[str]()
         self._traffic: dict[Conversation, Traffic] = {}
+        self._activity = defaultdict[Conversation, Activity](Activity)
         self._unanswered: dict[tuple[str, str, int], Subject] = {}
         """The ack subject of each delivery that the program has not answered."""
 
@@ -77,6 +82,7 @@ class Injector:
         """Count a message, and start the first fault that is due and that suits the message."""
         if seen.kind not in ("delivery", "reply"):
             self._get_or_create_traffic_log(conversation).record_message(message)
+        self._activity[conversation].record_message(self._sandbox.now, seen, message)
         possible = _list_possible_faults(seen, message)
         if not possible:
             return None
@@ -91,13 +97,41 @@ class Injector:
         for fault in self._waiting:
             if fault.at == seen.kind and fault.nth <= nth and self._can_start_fault(fault, seen, possible):
                 self._waiting.remove(fault)
-                action, effect = _EFFECTS[fault.fault]
-                lasting = f" ({fault.lasting_ms / 1000:g} s)" if fault.fault is FaultKind.PAUSE_LEADER else ""
                 where = f"{seen.kind.replace('api', 'API request')} {nth}"
-                self.hits[fault] = self.journal.clock(), f"FAULT at {where}: {effect}{lasting}"
+                if fault.fault is FaultKind.RECONNECT:
+                    self._close_when_idle(fault, conversation, where)
+                    return None
+                self._record_hit(fault, f"at {where}")
                 self._start_fault(fault, conversation, seen, message)
+                action = _EFFECTS[fault.fault][0]
                 return None if action is None else Rule(action=action)
         return None
+
+    def _record_hit(self, fault: ProgramFault, when: str) -> None:
+        is_pause = fault.fault in (FaultKind.PAUSE_LEADER, FaultKind.SLOW_SERVER)
+        lasting = f" ({fault.lasting_ms / 1000:g} s)" if is_pause else ""
+        self.hits[fault] = self.journal.clock(), f"FAULT {when}: {_EFFECTS[fault.fault][1]}{lasting}"
+
+    def _close_when_idle(
+        self, fault: ProgramFault, conversation: Conversation, where: str, *, asked: bool = False
+    ) -> None:
+        """Close a silent connection once it has answered a PING, because a program without CPU time is silent too."""
+        sandbox, again = self._sandbox, partial(self._close_when_idle, fault, conversation, where)
+        if conversation.is_closed:
+            self._waiting.append(fault)  # The next connection gets the fault.
+        elif (
+            sandbox.outages
+            or self._get_or_create_traffic_log(conversation).has_unanswered_request
+            or not self._activity[conversation].is_idle(sandbox.now, conversation)
+        ):
+            sandbox.schedule_after_delay(QUIET, again)
+        elif not asked or conversation.pings:
+            if not asked:
+                conversation.ping()
+            sandbox.schedule_after_delay(_PONG_POLL, partial(again, asked=True))
+        else:
+            self._record_hit(fault, f"after {where}")
+            conversation.close("Injected Fault")
 
     def _can_start_fault(self, fault: ProgramFault, seen: Seen, possible: tuple[FaultKind, ...]) -> bool:
         if fault.fault in (FaultKind.KILL_LEADER, FaultKind.PAUSE_LEADER, FaultKind.STEP_DOWN):
@@ -106,7 +140,9 @@ class Injector:
             has_successor = len(members) > 1 or fault.fault is not FaultKind.STEP_DOWN
             if self._sandbox.outages or leader_of(members, group) is None or not has_successor:
                 return False
-        return fault.fault in (*possible, FaultKind.KILL_PROGRAM)
+        if fault.fault is FaultKind.SLOW_SERVER and self._sandbox.outages:
+            return False
+        return fault.fault in (*possible, *MILD_FAULTS, FaultKind.KILL_PROGRAM)
 
     def _start_fault(self, fault: ProgramFault, conversation: Conversation, seen: Seen, message: Message) -> None:
         sandbox, lasting = self._sandbox, fault.lasting_ms * MILLISECOND
@@ -119,11 +155,12 @@ class Injector:
             case FaultKind.STEP_DOWN:
                 sandbox.schedule_after_delay(0, partial(self._step_down, seen.stream))
             case FaultKind.KILL_LEADER:
-                sandbox.schedule_after_delay(
-                    1, partial(self._kill_leader, seen.stream, lasting)
-                )  # The write comes first.
+                # The delay lets the write come first.
+                sandbox.schedule_after_delay(1, partial(self._kill_leader, seen.stream, lasting))
             case FaultKind.PAUSE_LEADER:
                 outages.pause(sandbox, target="leader", stream=seen.stream, duration=lasting)
+            case FaultKind.SLOW_SERVER:
+                outages.pause(sandbox, target=conversation.member.name, stream=None, duration=lasting)
             case FaultKind.KILL_PROGRAM:
                 self._kill_program()
             case _:

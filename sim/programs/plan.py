@@ -19,6 +19,8 @@ from sim.world.world import World
 Trigger = Literal["publish", "ack", "delivery", "api"]
 
 _FAULTS_MAX: Final = 3
+MILD_FAULTS_MAX: Final = 8
+"""Mild faults are short, and a busy connection never gets its reconnect, so a run can take more of them."""
 _FILE_MAX: Final = 1 << 20
 _WEIGHTS: Final = {"publish": 4, "ack": 4, "delivery": 2, "api": 1}
 
@@ -37,6 +39,23 @@ class FaultKind(StrEnum):
     KILL_LEADER = "kill_leader"
     PAUSE_LEADER = "pause_leader"
     KILL_PROGRAM = "kill_program"
+    SLOW_SERVER = "slow_server"
+    RECONNECT = "reconnect"
+
+
+@unique
+class Level(StrEnum):
+    """How much the faults of a search ask of the program."""
+
+    MILD = "mild"
+    """Only what an official client library absorbs."""
+    MODERATE = "moderate"
+    """What needs retries and idempotence. API requests are spared, because tests set up and clean up with them."""
+    SEVERE = "severe"
+
+
+MILD_FAULTS: Final = (FaultKind.SLOW_SERVER, FaultKind.RECONNECT)
+"""The faults that lose no message, and that therefore suit every message."""
 
 
 @final
@@ -83,14 +102,24 @@ def load_program_plan(path: Path) -> ProgramPlan:
         raise BadPlanError(f"{path} is not a valid plan for --exec: {error}") from error
 
 
-def generate_faults(seed: int, moments: Sequence[Moment], *, may_kill: bool) -> tuple[ProgramFault, ...]:
-    """Return up to three faults. The kind of message and its stream are drawn first, so that polling gets few."""
+def restrict_moments(moments: Sequence[Moment], level: Level) -> Sequence[Moment]:
+    """Return the moments, and their faults, that belong to a level."""
+    if level is Level.SEVERE:
+        return moments
+    kept = [each for each in moments if each.at != "api"]
+    return [each._replace(faults=MILD_FAULTS) for each in kept] if level is Level.MILD else kept
+
+
+def generate_faults(
+    seed: int, moments: Sequence[Moment], *, may_kill: bool, level: Level = Level.SEVERE
+) -> tuple[ProgramFault, ...]:
+    """Return the faults of a seed. The kind of message and its stream are drawn first, so that polling gets few."""
     rng, groups = World(seed).stream("plan"), dict[tuple[str, str], list[Moment]]()
     for moment in moments:
         groups.setdefault((moment.at, moment.stream), []).append(moment)
     weighted = [group for (at, _), group in groups.items() for _ in range(_WEIGHTS[at])]
     faults: dict[tuple[str, int], ProgramFault] = {}
-    for _ in range(1 + rng.below(_FAULTS_MAX)):
+    for _ in range(MILD_FAULTS_MAX if level is Level.MILD else 1 + rng.below(_FAULTS_MAX)):
         group = weighted[rng.below(len(weighted))]
         moment = group[rng.below(len(group))]
         faults[moment.at, moment.nth] = _generate_fault(rng, moment, may_kill=may_kill)
@@ -104,4 +133,6 @@ def _generate_fault(rng: Rng, moment: Moment, *, may_kill: bool) -> ProgramFault
     kind = kinds[rng.below(len(kinds))]
     has_duration = kind in (FaultKind.KILL_LEADER, FaultKind.PAUSE_LEADER)
     lasting_ms = 100 * rng.between(2, 30)  # Skipping this draw for other kinds would change the plan of a seed.
+    if kind is FaultKind.SLOW_SERVER:
+        return ProgramFault(kind, moment.at, moment.nth, lasting_ms // 20)
     return ProgramFault(kind, moment.at, moment.nth, lasting_ms if has_duration else 0)

@@ -4,36 +4,39 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import time
+from bisect import bisect_right
 from collections import deque
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import BinaryIO, Final, final
 
+from msgspec.structs import replace
+
 from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
 from refjs.control.sandbox import Sandbox
 from refjs.support.processes.supervisor import Process, kill_group, launch_process
-from sim.app.output import clean_line
 from sim.app.timeline import format_timeline
 from sim.checkers.verdict import Kind
 from sim.histories.records import AppRan
 from sim.programs.injector import Injector
 from sim.programs.plan import Moment, ProgramFault, ProgramPlan
+from sim.programs.results import (
+    COMMAND,
+    LINES_MAX,
+    Outcome,
+    decode_output_line,
+    find_cause,
+    generalise_cause,
+    read_outcomes,
+)
 
 _SERVERS: Final = 3
 _POLL_SECONDS: Final = 0.03
 _READ_MAX: Final = 1 << 16
 """The amount of new output that one poll keeps, so that a program that floods its output cannot stall the servers."""
-_OUTPUT_LINES: Final = 500
-_REASONS: Final = (
-    r"^(panic: |Exception in thread|E  |thread '.*' panicked)|^[\w.$]*Assertion\w*Error\b",
-    r"^\w+_test\.go:\d+: |^[\w.$]*(Error|Exception)\b.*: |^error: ",
-    r"FAIL|^not ok",
-)
-"""Patterns for the line of output that says why a test failed, with the most telling first."""
 
 
 @final
@@ -44,18 +47,52 @@ class ProgramRun:
     plan: ProgramPlan
     kind: Kind
     ran: AppRan
+    """Its detail is the exit code of a failed command, or else the reason why the command was stopped."""
     hits: dict[ProgramFault, tuple[int, str]]
     moments: list[Moment]
+    tests: dict[str, Outcome]
+    """The tests that the command has reported, and the command itself under the name ``COMMAND``."""
 
-    def format_timeline(self, *, is_whole: bool = False) -> list[str]:
-        """Return the lines that explain a failure, or all lines."""
-        return format_timeline(self.ran, list(self.hits.values()), is_whole=is_whole)
+    def list_failed_tests(self) -> list[str]:
+        """Return the names of the failed tests. The command itself counts only if its failure has no other name."""
+        named = [name for name, each in self.tests.items() if each.has_failed and name != COMMAND]
+        if self.kind is Kind.SAFETY:
+            return named or [COMMAND]
+        return [] if self.kind is Kind.OK else [COMMAND]
+
+    def describe_failure(self, test: str, control: ProgramRun | None) -> str:
+        """Return the cause of a test's failure."""
+        if self.kind is not Kind.SAFETY:
+            return self.ran.detail
+        cause = find_cause(self.tests[test], control.tests.get(test) if control else None)
+        return f"{cause} ({self.ran.detail})" if test == COMMAND else cause
+
+    def format_timeline(self, test: str, cause: str, control: ProgramRun | None, *, is_whole: bool) -> list[str]:
+        """Return the lines that explain a test's failure, or all lines."""
+        events = self.ran.events
+        if test != COMMAND and not is_whole:  # In a suite, the last events belong to other tests.
+            traffic = [each for each in events if not each.text.startswith("logs: ")]
+            times = [each.at for each in traffic]
+            shown = {bisect_right(times, at) - 1 for at, _ in self.hits.values()}
+            usual = {generalise_cause(each.text) for each in control.ran.events} if control else set()
+            shown |= {
+                at for at, each in enumerate(traffic) if each.is_unusual and generalise_cause(each.text) not in usual
+            }
+            events = tuple(each for at, each in enumerate(traffic) if at in shown)
+        ran = replace(self.ran, outcome="exception", detail=cause, events=events)
+        return format_timeline(ran, list(self.hits.values()), is_whole=is_whole)
 
 
-async def run_program(hub: Hub, command: str, plan: ProgramPlan, seconds: float) -> ProgramRun:
+async def run_program(hub: Hub, command: str, plan: ProgramPlan, seconds: float, port: int | None) -> ProgramRun:
     """Run a shell command with the faults of ``plan``, for at most ``seconds``."""
-    seed = plan.seed % (1 << 53)
-    sandbox = await hub.open_sandbox(_SERVERS, new_clock(), seed=seed, sync_always=False, base=hub.server.options)
+    sandbox = await hub.open_sandbox(
+        _SERVERS,
+        new_clock(),
+        seed=plan.seed % (1 << 53),
+        sync_always=False,
+        base=hub.server.options,
+        first_port=port or 0,
+    )
     try:
         sandbox.without += plan.without
         sandbox.replace_clock_and_brokers(new_clock())
@@ -64,11 +101,14 @@ async def run_program(hub: Hub, command: str, plan: ProgramPlan, seconds: float)
         with TemporaryDirectory(prefix="refjs-app-", ignore_cleanup_errors=True) as folder:
             program = _Program(sandbox, plan, command, Path(folder))
             kind, detail = await program.run_until_verdict(seconds)
+            tests = await asyncio.to_thread(program.read_outcomes)
+        if kind is Kind.OK and any(each.has_failed for each in tests.values()):
+            kind = Kind.SAFETY  # A pipe or a later command has hidden the exit code.
         injector, outcome = program.injector, "returned" if kind is Kind.OK else "exception"
         now, used = injector.journal.clock(), tuple(sorted(sandbox.used_guarantees))
         ran = AppRan(now, outcome, detail, now, "", (), injector.journal.list_events(), used)
         played = ProgramPlan(plan.seed, plan.without, tuple(injector.hits))
-        return ProgramRun(played, kind, ran, injector.hits, injector.moments)
+        return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests)
     finally:
         await hub.stop_sandbox(sandbox)
 
@@ -82,13 +122,19 @@ class _Program:
         self._sandbox = sandbox
         self._command = command
         self._log = folder / "output"
-        self._lines = deque[str](maxlen=_OUTPUT_LINES)
+        self._junit = folder / "junit.xml"
+        self._lines = deque[str](maxlen=LINES_MAX)
         self._rest = b""
         self._process: Process | None = None
         urls, state = [each.url for each in sandbox.members], folder / "state"
         state.mkdir()
         own = {"NATS_URL": urls[0], "NATS_URLS": ",".join(urls), "REFJS_STATE_DIR": str(state)}
-        self._environment = os.environ | own | {"REFJS_SEED": str(plan.seed), "PYTHONUNBUFFERED": "1"}
+        own |= {"REFJS_JUNIT": str(self._junit), "REFJS_SEED": str(plan.seed), "PYTHONUNBUFFERED": "1"}
+        self._environment = os.environ | own
+
+    def read_outcomes(self) -> dict[str, Outcome]:
+        """Return what each test did. ``ProgramRun.kind`` says whether the command itself has failed."""
+        return read_outcomes(self._log, self._junit) | {COMMAND: Outcome(has_failed=False, lines=tuple(self._lines))}
 
     async def run_until_verdict(self, seconds: float) -> tuple[Kind, str]:
         """Run the command, start it again after a fault has killed it, and return the verdict and its reason."""
@@ -108,9 +154,7 @@ class _Program:
             return Kind.STUCK, f"the test server raised {error!r}; this is a bug in refjs, not in the application"
         if code is None:
             return Kind.LIVENESS, f"the command had not ended after {seconds:.0f} s"
-        reasons = (line for pattern in _REASONS for line in self._lines if re.search(pattern, line))
-        reason = next(reasons, self._lines[-1] if self._lines else "no output")
-        return (Kind.SAFETY, f"{reason} (exit code {code})") if code else (Kind.OK, "")
+        return (Kind.SAFETY, f"exit code {code}") if code else (Kind.OK, "")
 
     def _poll_process(self) -> int | None:
         return None if self._process is None else self._process.poll()
@@ -126,6 +170,6 @@ class _Program:
         if is_last:
             unread += b"\n"
         *lines, self._rest = unread.split(b"\n")
-        for line in filter(None, (clean_line(each.decode(errors="replace")) for each in lines[-_OUTPUT_LINES:])):
+        for line in filter(None, map(decode_output_line, lines[-LINES_MAX:])):
             self._lines.append(line)
             self.injector.journal.add_event("app", f"logs: {line}")

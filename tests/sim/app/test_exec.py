@@ -10,7 +10,15 @@ import pytest
 
 from refjs.cli.main import main
 from sim.programs import search
-from sim.programs.plan import FaultKind, Moment, ProgramFault, ProgramPlan, generate_faults, load_program_plan
+from sim.programs.plan import (
+    MILD_FAULTS,
+    FaultKind,
+    Moment,
+    ProgramFault,
+    ProgramPlan,
+    generate_faults,
+    load_program_plan,
+)
 from tests.sim.app.test_applications import EXAMPLES, command
 
 PROGRAM = """
@@ -46,7 +54,7 @@ SYMPTOMS = {
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", FaultKind)
+@pytest.mark.parametrize("kind", [each for each in FaultKind if each not in MILD_FAULTS])
 def test_saved_fault_reaches_the_program(
     kind: FaultKind, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -65,7 +73,8 @@ def test_saved_fault_reaches_the_program(
 @pytest.mark.long
 def test_search_saves_a_plan_with_one_fault(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The program passes without faults."""
-    assert command(capsys, "--exec", COMMAND, "--jobs", "3", "--out", str(tmp_path / "plan.yaml"))[0] == 3
+    options = "--jobs", "3", "--fail-fast", "--out", str(tmp_path / "plan.yaml")
+    assert command(capsys, "--exec", COMMAND, *options)[0] == 3
     assert len(load_program_plan(tmp_path / "plan.yaml").faults) == 1
 
 
@@ -99,6 +108,8 @@ def test_generated_faults_kill_the_program_only_if_allowed(*, may_kill: bool) ->
         (["--exec", "no-such-program"], "not found (exit code 127)"),
         (["--exec", "true", "--plan", __file__], "is not a valid plan for --exec"),
         (["--exec", "true", "--without", "luck"], "there is no guarantee 'luck'"),
+        (["--exec", "true", "--port", "4222", "--jobs", "2"], "only one run at a time can use --port"),
+        (["app.py", "--level", "mild"], "--level applies only with --exec"),
         (["app.py", "--kill"], "--kill applies only with --exec"),
     ],
 )

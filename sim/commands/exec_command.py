@@ -1,0 +1,173 @@
+"""``refjs sim app --exec``: search a command for failures, and report them by test and cause."""
+
+from __future__ import annotations
+
+import shlex
+from argparse import Namespace
+from itertools import count, islice
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
+from refjs.support.budget import Budget
+from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.support.terminal import Progress, escape_control_chars, make_console
+from sim.bad_input import BadInputError
+from sim.checkers.headline import describe_failure
+from sim.checkers.verdict import Exit, Kind
+from sim.commands.verdict_table import print_headline
+from sim.programs.findings import Finding, Findings
+from sim.programs.plan import FaultKind, Level, load_program_plan
+from sim.programs.search import SHRUNK_MAX, ProgramSearch
+from sim.wording import format_count
+
+_INTERRUPTED: Final = 130
+_LISTED_MAX: Final = 10
+_HARMS: Final = {Kind.SAFETY: "exit", Kind.LIVENESS: "stalled", Kind.STUCK: "simulator"}
+"""The name in ``HARMS`` for each verdict on a command."""
+_NO_TESTS: Final = "To judge each test by itself, use go test -json, or write JUnit XML to $REFJS_JUNIT."
+_MILDER: Final = "These faults need retries in the application. For a suite that has none, use --level mild."
+
+
+def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range) -> int:
+    """Run the search, and print what it has found, also after an interrupt."""
+    plan = args.plan and load_program_plan(args.plan)
+    if plan is not None:
+        plan = msgspec.structs.replace(plan, without=without or plan.without)
+        if not args.kill and any(each.fault is FaultKind.KILL_PROGRAM for each in plan.faults):
+            raise BadInputError("the plan kills the command; add --kill to allow that")
+    if args.port and (args.jobs or 1) > 1:
+        raise BadInputError("only one run at a time can use --port; leave out --jobs")
+    progress = Progress("starting", None if plan else args.seeds, unit="" if plan else "seeds")
+    search = ProgramSearch(
+        command=args.exec,
+        progress=progress,
+        without=without,
+        level=Level(args.level or Level.SEVERE),
+        may_kill=args.kill,
+        stops_early=args.fail_fast,
+        jobs=args.jobs or 1,
+        port=args.port,
+        seconds=args.timeout,
+    )
+    with sigterm_as_interrupt():
+        try:
+            with progress:
+                search.run(seeds, plan, Budget(args.budget))
+        except KeyboardInterrupt:
+            _report_search(args, search.seen, is_interrupted=True)
+            return _INTERRUPTED
+        return _report_search(args, search.seen, is_interrupted=False)
+
+
+def _judge_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> tuple[Kind | None, str]:
+    """Return the verdict, which is None if the search was inconclusive, and the headline."""
+    found, tests = seen.list_findings(), seen.count_judged_tests()
+    runs = format_count(seen.runs, "replay" if args.plan else "seed")
+    if found and (found[0].is_confirmed or found[0].run.kind is Kind.STUCK):
+        kind, failed = found[0].run.kind, {each.test for each in found if each.test and each.is_confirmed}
+        if found[0].test and tests:
+            return kind, f"failed: {len(failed):,} of {format_count(tests, 'test')} failed under faults in {runs}"
+        return kind, f"{describe_failure(kind, [_HARMS[kind]])} (seed {found[0].run.plan.seed})"
+    if is_interrupted:
+        return None, f"inconclusive: the search was interrupted after {runs}"
+    if found:
+        return None, f"inconclusive: no failure occurred twice in {runs}"
+    if not seen.faults and seen.control is not None:
+        return None, f"inconclusive: no fault found a suitable moment in {runs}"
+    who = format_count(tests, "test") if tests else "the application"
+    return Kind.OK, f"passed: {who} survived {runs} with {format_count(seen.faults, 'fault')}"
+
+
+def _report_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> int:
+    kind, headline = _judge_search(args, seen, is_interrupted=is_interrupted)
+    found = seen.list_findings()
+    files = _choose_plan_files(args, len(found))
+    if args.json:
+        print(msgspec.json.encode(_build_json(args, seen, kind, files)).decode())
+    else:
+        print_headline(make_console(), kind or Kind.STUCK, headline)
+        for line in [*_describe_findings(args, seen, files), *_list_remarks(args, seen, kind)]:
+            print(escape_control_chars(line))
+    for finding, file in zip(found, files, strict=False):
+        if file != args.plan:
+            file.write_text(finding.run.plan.to_yaml(), encoding="utf-8")
+    return Exit.STUCK if kind is None else Exit[kind.name]
+
+
+def _choose_plan_files(args: Namespace, findings: int) -> list[Path]:
+    """Return the plan files of the first findings."""
+    if named := args.out or args.plan:
+        return [named][:findings]
+    unused = (path for number in count(1) if not (path := Path(f"refjs-plan-{number}.yaml")).exists())
+    return list(islice(unused, min(findings, SHRUNK_MAX)))
+
+
+def _build_json(args: Namespace, seen: Findings, kind: Kind | None, files: list[Path]) -> dict[str, object]:
+    failures: list[dict[str, object]] = [
+        {
+            "test": each.test,
+            "cause": each.cause,
+            "confirmed": each.is_confirmed,
+            "failed_seeds": sorted(set(each.seeds)),
+            "seed": each.run.plan.seed,
+            "plan": each.run.plan,
+            "timeline": each.run.format_timeline(each.test, each.cause, seen.control, is_whole=args.verbose),
+            "replays": each.replays,
+        }
+        for each in seen.list_findings()
+    ]
+    for failure, file in zip(failures, files, strict=False):
+        failure["plan_file"] = str(file)
+    result: dict[str, object] = {"verdict": kind or "inconclusive", "seeds": 1 if args.plan else seen.runs}
+    result |= {"faults": seen.faults, "tests": seen.count_judged_tests(), "left_out": seen.left_out}
+    result |= {"used_guarantees": sorted(seen.used_guarantees)} if seen.used_guarantees else {}
+    return result | (failures[0] if failures else {}) | {"failures": failures}
+
+
+def _describe_findings(args: Namespace, seen: Findings, files: list[Path]) -> list[str]:
+    found, lines = seen.list_findings(), list[str]()
+    for number, finding in enumerate(found[:SHRUNK_MAX]):
+        if finding.test or len(found) > 1:
+            lines += ["", f"{finding.test or 'The command'} {_describe_seeds(args, finding)}:"]
+        lines += finding.run.format_timeline(finding.test, finding.cause, seen.control, is_whole=args.verbose)
+        lines += [] if finding.run.plan.faults else ["No fault was needed."]
+        recurred, replays = finding.replays
+        lines += [f"The failure recurred in {recurred} of {replays} replays."] if replays else []
+        purpose = "To repeat it" if args.verbose else "To see every event"
+        lines += [f"{purpose}, add: --plan {shlex.quote(str(each))} --verbose" for each in files[number : number + 1]]
+    others = [
+        f"{each.test or 'The command'} {_describe_seeds(args, each)}: {each.cause}" for each in found[SHRUNK_MAX:]
+    ]
+    return lines + _format_list("These failures were not replayed:", others)
+
+
+def _describe_seeds(args: Namespace, finding: Finding) -> str:
+    seeds = sorted(finding.seeds)
+    if args.plan:
+        return "failed"
+    if len(seeds) == 1:
+        return f"failed with seed {seeds[0]}"
+    return f"failed with {len(seeds):,} seeds, such as {finding.run.plan.seed}"
+
+
+def _list_remarks(args: Namespace, seen: Findings, kind: Kind | None) -> list[str]:
+    left_out = [f"{test}: {cause}" for test, cause in seen.left_out.items()]
+    lines = _format_list("These tests also fail without faults, and were not judged:", left_out)
+    if kind is Kind.OK and seen.used_guarantees:
+        lines.append("It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:")
+        lines += [
+            f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}" for each in sorted(seen.used_guarantees)
+        ]
+    if kind in (Kind.SAFETY, Kind.LIVENESS) and not args.plan:
+        has_tests = seen.count_judged_tests() > 0
+        lines += ["", _MILDER] if has_tests and args.level is None else []
+        lines += [_NO_TESTS] if not has_tests and "test" in args.exec else []
+    return lines
+
+
+def _format_list(title: str, items: list[str]) -> list[str]:
+    more = [f"--json lists {len(items) - _LISTED_MAX:,} more."] if len(items) > _LISTED_MAX else []
+    return ["", title, *(f"  {each}" for each in items[:_LISTED_MAX] + more)] if items else []

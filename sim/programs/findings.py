@@ -1,0 +1,75 @@
+"""Compares the runs of a command under faults with its runs without faults, and groups the failures."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import final
+
+from refjs.core.types.guarantee import Guarantee
+from sim.checkers.verdict import Kind
+from sim.programs.results import generalise_cause
+from sim.programs.runner import ProgramRun
+
+
+@final
+@dataclass
+class Finding:
+    """One test that fails for one cause. ``run`` is the run with the fewest faults in which it did."""
+
+    test: str
+    cause: str
+    run: ProgramRun
+    seeds: list[int]
+    replays: tuple[int, int] = (0, 0)
+    """The number of replays of that run's plan in which the test failed again, and the number of all replays."""
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the test has failed twice. Once can be chance, because a run in real time never repeats exactly."""
+        return len(self.seeds) + self.replays[0] > 1
+
+    def is_shown_by(self, run: ProgramRun) -> bool:
+        """Return whether the test fails in another run too."""
+        return run.kind is self.run.kind and self.test in run.list_failed_tests()
+
+
+@final
+@dataclass
+class Findings:
+    """Everything that a search has seen so far."""
+
+    control: ProgramRun | None = None
+    """The first run without faults."""
+    left_out: dict[str, str] = field(default_factory=dict)
+    """The tests that have failed without faults, and the cause of each."""
+    runs: int = 0
+    faults: int = 0
+    used_guarantees: set[Guarantee] = field(default_factory=set)
+    _groups: dict[tuple[str, Kind, str], Finding] = field(default_factory=dict)
+
+    def add_control(self, run: ProgramRun) -> None:
+        """Record a run without faults."""
+        self.control = self.control or run
+        for test in run.list_failed_tests():
+            self.left_out.setdefault(test, run.describe_failure(test, None))
+
+    def add_run(self, run: ProgramRun) -> None:
+        """Record a run with the faults of a seed or of a saved plan."""
+        self.runs += 1
+        self.faults += len(run.hits)
+        self.used_guarantees.update(run.ran.used_guarantees)
+        for test in run.list_failed_tests():
+            cause = run.describe_failure(test, self.control)
+            found = self._groups.setdefault((test, run.kind, generalise_cause(cause)), Finding(test, cause, run, []))
+            found.seeds.append(run.plan.seed)
+            if len(run.hits) < len(found.run.hits):
+                found.run, found.cause = run, cause
+
+    def list_findings(self) -> list[Finding]:
+        """Return the failures that needed a fault. Confirmed ones come first, and then the most frequent ones."""
+        kept = [each for each in self._groups.values() if each.test not in self.left_out]
+        return sorted(kept, key=lambda each: (each.run.kind is not Kind.STUCK, not each.is_confirmed, -len(each.seeds)))
+
+    def count_judged_tests(self) -> int:
+        """Return the number of named tests that pass without faults."""
+        return sum(bool(each) and each not in self.left_out for each in self.control.tests) if self.control else 0

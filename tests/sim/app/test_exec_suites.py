@@ -1,0 +1,150 @@
+"""``refjs sim app --exec`` on test suites: the run without faults, the levels, and the grouping of failures."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+import socket
+import sys
+from pathlib import Path
+
+import pytest
+
+from refjs.cli.main import main
+from sim.programs import search
+from sim.programs.plan import MILD_FAULTS, FaultKind, Level, Moment, ProgramFault, ProgramPlan, restrict_moments
+from tests.sim.app.test_applications import command
+
+SUITE = r"""
+import json, os, pathlib, socket, sys, time
+url, counter = os.environ["NATS_URL"], pathlib.Path("runs")
+run = len(counter.read_text()) if counter.exists() else 0
+counter.write_text("x" * (run + 1))
+link = socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2])), timeout=10)
+lines = link.makefile("rb")
+link.sendall(b'CONNECT {"verbose":false}\r\nSUB _INBOX.a 1\r\n')
+def ask(subject, body):
+    link.sendall(b"PUB %b _INBOX.a %d\r\n%b\r\n" % (subject, len(body), body))
+    return any(each.startswith(b"{") for each in lines)
+def is_connected(seconds):
+    link.settimeout(seconds)
+    try:
+        while link.recv(1000):
+            link.sendall(b"PONG\r\n")
+    except OSError as error:
+        return isinstance(error, TimeoutError)
+def report(test, is_ok):
+    text = f"{test}_test.go:1: no luck in run {run}"
+    for event in {"Action": "run"}, {"Action": "output", "Output": text}, {"Action": "pass" if is_ok else "fail"}:
+        print(json.dumps(event | {"Package": "p", "Test": test}))
+ask(b"$JS.API.STREAM.CREATE.S", b'{"name":"S"}')
+began = time.monotonic()
+report("publish", ask(b"S", b"1"))
+exec(sys.argv[1])
+"""
+"""A client without retries or reconnects. It counts its runs, and its argument adds tests."""
+RECONNECT = ProgramFault(FaultKind.RECONNECT, "publish", 1)
+
+
+def run_suite(tests: str) -> list[str]:
+    return ["--exec", shlex.join([sys.executable, "-S", "-c", SUITE, tests])]
+
+
+@pytest.fixture(autouse=True)
+def _work_in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def reconnects(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give every seed the same fault."""
+    monkeypatch.setattr(search, "generate_faults", lambda *_, **__: (RECONNECT,))
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("reconnects")
+def test_tests_that_fail_without_faults_are_left_out(capsys: pytest.CaptureFixture[str]) -> None:
+    """The flaky test passes the first run only. All seeds run, and their failures are one finding."""
+    tests = "report('broken', False); report('flaky', run == 0); report('idle', is_connected(0.5))"
+
+    code, result = command(capsys, *run_suite(tests), "--seeds", "2")
+
+    assert (code, sorted(result["left_out"]), result["tests"]) == (3, ["p broken", "p flaky"], 2)
+    assert [(each["test"], each["failed_seeds"], each["replays"]) for each in result["failures"]] == [
+        ("p idle", [0, 1], [3, 3])
+    ]
+    assert "FAILED idle_test.go:1: no luck" in result["timeline"][-1]
+
+
+@pytest.mark.long
+def test_failure_that_never_recurs_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> None:
+    """Only the second run fails."""
+    code, result = command(capsys, *run_suite("report('once', run != 1)"), "--seeds", "1", "--level", "mild")
+    assert (code, result["verdict"], result["replays"]) == (5, "inconclusive", [0, 3])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("tests", "sentence"), [("sys.exit(1)", "fails on"), ("sys.exit(run > 0)", "sometimes fails")])
+def test_command_that_fails_without_faults_is_a_usage_error(
+    tests: str, sentence: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """No fault is to blame."""
+    assert main(["sim", "app", *run_suite(tests), "--seeds", "1", "--level", "mild"]) == 2
+    assert sentence in capsys.readouterr().err
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("reconnects")
+@pytest.mark.parametrize("busy", [b"SUB news 2\r\n", b"PUB $JS.API.CONSUMER.MSG.NEXT.S.C _INBOX.b 1\r\n1\r\n"])
+def test_connection_that_waits_for_messages_is_not_broken(busy: bytes, capsys: pytest.CaptureFixture[str]) -> None:
+    """A search in which no fault has happened does not pass."""
+    script = SUITE.replace("began =", f"link.sendall({busy!r}); began =")
+    words = "--exec", shlex.join([sys.executable, "-S", "-c", script, "report('idle', is_connected(0.3))"])
+    code, result = command(capsys, *words, "--seeds", "1")
+    assert (code, result["faults"], result["failures"]) == (5, 0, [])
+
+
+@pytest.mark.long
+def test_slow_server_delays_a_publish_and_loses_nothing(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only the test with a deadline fails."""
+    monkeypatch.setattr(search, "REPLAYS", 1)
+    Path("plan.yaml").write_text(
+        ProgramPlan(faults=(ProgramFault(FaultKind.SLOW_SERVER, "publish", 1, 1_500),)).to_yaml()
+    )
+    code, result = command(capsys, *run_suite("report('quick', time.monotonic() - began < 1.4)"), "--plan", "plan.yaml")
+    assert (code, [each["test"] for each in result["failures"]]) == (3, ["p quick"])
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("reconnects")
+def test_interrupt_prints_the_failures_so_far(capsys: pytest.CaptureFixture[str]) -> None:
+    """The fourth run interrupts the search, after two seeds."""
+    interrupt = f"run == 3 and (os.kill({os.getpid()}, {signal.SIGINT:d}), time.sleep(30))"
+    assert main(["sim", "app", *run_suite(f"{interrupt}; report('idle', is_connected(0.5))")]) == 130
+    assert "failed: 1 of 2 tests failed under faults in 2 seeds" in capsys.readouterr().out
+    assert Path("refjs-plan-1.yaml").exists()
+
+
+@pytest.mark.long
+def test_fixed_port_is_served_in_every_run_unless_it_is_in_use(capsys: pytest.CaptureFixture[str]) -> None:
+    """The suite compares the port with its URL."""
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        words = [*run_suite(f"report('port', url.endswith(':{port}')); ask(b'S', b'2')"), "--port", str(port)]
+        assert main(["sim", "app", *words]) == 2
+        assert "stop the server that uses it" in capsys.readouterr().err
+    code, result = command(capsys, *words, "--level", "mild", "--seeds", "2")
+    assert (code, result["tests"]) == (0, 2)
+
+
+def test_milder_levels_spare_api_requests() -> None:
+    """Tests set up and clean up with API requests."""
+    api, publish = Moment("api", 1, "S", (FaultKind.DISCONNECT,)), Moment("publish", 1, "S", (FaultKind.LOST_REPLY,))
+    assert [list(restrict_moments([api, publish], level)) for level in Level] == [
+        [publish._replace(faults=MILD_FAULTS)],
+        [publish],
+        [api, publish],
+    ]

@@ -1,0 +1,94 @@
+"""The results of single tests, as ``refjs sim app --exec`` reads them from Go's events and from JUnit XML."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from sim.programs.results import Outcome, decode_output_line, find_cause, generalise_cause, read_outcomes
+
+JUNIT = """<testsuites><testsuite>
+<testcase classname="shop" name="passes"/>
+<testcase classname="shop" name="skips"><skipped/></testcase>
+<testcase classname="shop" name="fails"><failure message="assert 1 == 2&#10;more">a traceback</failure></testcase>
+<testcase classname="shop" name="breaks"><error type="IOError"/></testcase>
+</testsuite></testsuites>"""
+
+
+def read_go_tests(folder: Path, *tests: tuple[str, str, list[str]]) -> dict[str, Outcome]:
+    """Each test is its name, its last action, and its output."""
+    events = []
+    for name, end, lines in tests:
+        events += [{"Action": "run" if name else "start", "Test": name}]
+        events += [{"Action": "output", "Test": name, "Output": f"    {each}\n"} for each in lines]
+        events += [{"Action": end, "Test": name}] if end else []
+    (folder / "output").write_text("".join(json.dumps({"Package": "p"} | each) + "\n" for each in events))
+    return read_outcomes(folder / "output", folder / "absent")
+
+
+def list_causes(outcomes: dict[str, Outcome]) -> dict[str, str]:
+    return {name: find_cause(each, None) for name, each in outcomes.items() if each.has_failed}
+
+
+def test_failed_subtest_is_named_instead_of_its_parent_and_package(tmp_path: Path) -> None:
+    """A skipped test is not counted."""
+    failing = ("TestA/b", "fail", ["=== RUN TestA/b", "a_test.go:9: timeout", "--- FAIL: TestA/b (0.1s)"])
+    others = ("TestA", "fail", []), ("TestB", "pass", []), ("TestC", "skip", []), ("", "fail", ["FAIL"])
+    outcomes = read_go_tests(tmp_path, failing, *others)
+    assert (sorted(outcomes), list_causes(outcomes)) == (
+        ["p TestA/b", "p TestB"],
+        {"p TestA/b": "a_test.go:9: timeout"},
+    )
+
+
+def test_log_line_that_the_control_printed_too_is_not_the_cause(tmp_path: Path) -> None:
+    """Go prints ``t.Logf`` and ``t.Errorf`` alike, and the numbers in a log line differ between runs."""
+    lines = ["a_test.go:3: took 9ms", "a_test.go:7: got 4 messages", "a_test.go:8: deleting S1"]
+    control = Outcome(has_failed=False, lines=["a_test.go:3: took 2ms", "a_test.go:8: deleting S2"])
+    assert find_cause(read_go_tests(tmp_path, ("TestA", "fail", lines))["p TestA"], control) == lines[1]
+
+
+def test_error_of_testify_is_joined_to_its_location(tmp_path: Path) -> None:
+    """The location alone says nothing."""
+    lines = ["a_test.go:7:", "Error Trace:\t/a_test.go:7", "Error:  \tReceived unexpected error:", "nats: timeout"]
+    causes = list_causes(read_go_tests(tmp_path, ("TestA", "fail", [*lines, "Test: TestA"])))
+    assert causes == {"p TestA": "a_test.go:7: Received unexpected error: nats: timeout"}
+
+
+def test_panic_fails_only_the_test_that_has_it(tmp_path: Path) -> None:
+    """The parallel test was cut short, and the stack traces do not displace the message."""
+    panicking = ("TestA", "", ["panic: nil map", *["main.go:1: frame"] * 1_000])
+    outcomes = read_go_tests(tmp_path, ("TestB", "", []), panicking, ("", "fail", []))
+    assert list_causes(outcomes) == {"p TestA": "panic: nil map"}
+
+
+@pytest.mark.parametrize("name", ["junit.xml", "junit.xml/reports/TEST-shop.xml"])
+def test_junit_file_or_folder_gives_each_test_and_its_message(name: str, tmp_path: Path) -> None:
+    """The tools of Java write one file for each class."""
+    (tmp_path / "output").touch()
+    (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / name).write_text(JUNIT)
+    outcomes = read_outcomes(tmp_path / "output", tmp_path / "junit.xml")
+    assert (len(outcomes), list_causes(outcomes)) == (3, {"shop fails": "assert 1 == 2", "shop breaks": "IOError"})
+
+
+def test_causes_are_equal_if_only_numbers_and_random_names_differ() -> None:
+    """Two lines of one file are two causes."""
+    one, same, other = "a.go:7: S_1f3 has 4", "a.go:7: S_9c0 has 12", "a.go:17: S_1f3 has 4"
+    assert generalise_cause(one) == generalise_cause(same) != generalise_cause(other)
+
+
+@settings(max_examples=60, derandomize=True, deadline=None)
+@given(st.integers(0, len(JUNIT)), st.binary(max_size=4) | st.just(b'<?xml version="1.0" encoding="none"?>'))
+def test_damaged_results_give_printable_text(tmp_path_factory: pytest.TempPathFactory, at: int, junk: bytes) -> None:
+    """A killed command leaves partial files, and a test can print anything."""
+    folder, event = tmp_path_factory.mktemp("results"), b'{"Action":"fail","Test":"T\\u001b[2J","Package":"p"}\n'
+    line = event[: at % len(event)] + junk + event[at % len(event) :]
+    (folder / "output").write_bytes(event + line)
+    (folder / "junit.xml").write_bytes(JUNIT[:at].encode() + junk)
+    outcomes = read_outcomes(folder / "output", folder / "junit.xml")
+    assert all(each.isprintable() for each in [*outcomes, *list_causes(outcomes).values(), decode_output_line(line)])
