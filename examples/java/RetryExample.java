@@ -1,6 +1,6 @@
 // Run the following. The command `refjs` must be on PATH.
 //   mvn -q dependency:copy-dependencies
-//   javac -cp 'target/dependency/*' -d target *.java ../../testkits/java/TestServer.java
+//   javac -cp 'target/dependency/*' -d target *.java ../../testkits/java/src/main/java/refjs/TestServer.java
 //   java -cp 'target:target/dependency/*' RetryExample
 
 import io.nats.client.Connection;
@@ -38,7 +38,7 @@ public class RetryExample {
     try (var nc = Nats.connect(server.url)) {
       var runs = openShop(server, nc, Message::ack);
 
-      server.call("fault", Map.of("action", "drop", "on", "ack", "nth", 1));
+      server.perform("fault", Map.of("action", "drop", "on", "ack", "nth", 1));
       nc.jetStream().publish("orders", "order 1".getBytes());
       server.advance(Duration.ofHours(1));
 
@@ -84,7 +84,7 @@ public class RetryExample {
       nc.jetStream().publish("orders", "order 1".getBytes());
       server.advance(Duration.ofSeconds(1));
 
-      server.call("kill", Map.of("target", "leader", "stream", "ORDERS"));
+      server.perform("kill", Map.of("target", "leader", "stream", "ORDERS"));
       server.advance(Duration.ofSeconds(15));
       nc.jetStream().publish("orders", "order 2".getBytes());
       server.advance(Duration.ofSeconds(1));

@@ -6,6 +6,7 @@
 // If REFJS_URL has the HTTP URL of a running `refjs serve --testing`, the package uses that process.
 // Otherwise it starts `refjs` from PATH, which then ends with the tests.
 // With REFJS_KEEP=1, a failed test keeps its server and prints the address of its web page.
+// REFJS_TIMEOUT is the longest wait in seconds, for the start (default: 60) and for each operation (default: 300).
 package refjstest
 
 import (
@@ -21,6 +22,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -41,6 +43,13 @@ type Server struct {
 // The server exits when this pipe closes, so the garbage collector must not free it.
 var serverInput io.WriteCloser
 
+func chooseTimeout(usual time.Duration) time.Duration {
+	if seconds, err := strconv.ParseFloat(os.Getenv("REFJS_TIMEOUT"), 64); err == nil && seconds > 0 {
+		return time.Duration(seconds * float64(time.Second))
+	}
+	return usual
+}
+
 var findHub = sync.OnceValues(func() (*url.URL, error) {
 	if address := os.Getenv("REFJS_URL"); address != "" {
 		return url.Parse(address)
@@ -51,12 +60,20 @@ var findHub = sync.OnceValues(func() (*url.URL, error) {
 	if err := command.Start(); err != nil {
 		return nil, fmt.Errorf("install refjs, or set REFJS_URL: %w", err)
 	}
+	timer := time.AfterFunc(chooseTimeout(time.Minute), func() {
+		command.Process.Kill()
+		log.Close()
+	})
+	defer timer.Stop()
 	ready, last := regexp.MustCompile(`Control API .* (http://[^/]+)`), ""
 	for lines := bufio.NewScanner(log); lines.Scan(); last = lines.Text() {
 		if found := ready.FindStringSubmatch(lines.Text()); found != nil {
 			go io.Copy(io.Discard, log)
 			return url.Parse(found[1])
 		}
+	}
+	if !timer.Stop() {
+		return nil, fmt.Errorf("the server did not start in time: %s", last)
 	}
 	return nil, fmt.Errorf("the server did not start: %s", last)
 })
@@ -136,7 +153,8 @@ func (server *Server) Try(operation string, fields ...Fields) (reply Fields, err
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Authorization", "Bearer "+os.Getenv("REFJS_TESTING_TOKEN"))
-	response, err := http.DefaultClient.Do(request)
+	client := http.Client{Timeout: chooseTimeout(5 * time.Minute)}
+	response, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ _NO_NETWORK: Final = re.compile(
 _CUT_OFF: Final[set[tuple[str, ...]]] = set()
 
 
-def _run(*command: str, cwd: Path, **environment: str) -> None:
+def run_build(*command: str, cwd: Path, **environment: str) -> None:
     """Run a build, retrying after download errors. Skip the test if the downloads keep failing."""
     if command in _CUT_OFF:
         pytest.skip(f"{' '.join(command)}: the registry cannot be reached from here")
@@ -75,7 +75,7 @@ def _install_npm_packages(home: Path) -> None:
         fcntl.flock(file, fcntl.LOCK_EX)
         wanted = file.read()
         if not installed.exists() or installed.read_bytes() != wanted:
-            _run("npm", "ci", "--no-audit", "--no-fund", "--silent", cwd=home)
+            run_build("npm", "ci", "--no-audit", "--no-fund", "--silent", cwd=home)
             installed.write_bytes(wanted)
 
 
@@ -93,21 +93,21 @@ def _javascript() -> list[str]:
 def _go() -> list[str]:
     require("go")
     binary = BUILD / "go" / "interop"
-    _run("go", "build", "-o", str(binary), ".", cwd=_copy("go"))
+    run_build("go", "build", "-o", str(binary), ".", cwd=_copy("go"))
     return [str(binary)]
 
 
 def _rust() -> list[str]:
     require("cargo")
     home = _copy("rust")
-    _run("cargo", "build", "--quiet", "--locked", cwd=home)
+    run_build("cargo", "build", "--quiet", "--locked", cwd=home)
     return [str(home / "target" / "debug" / "interop")]
 
 
 def _java() -> list[str]:
     require("java", "mvn")
     home = _copy("java")
-    _run("mvn", "--quiet", "--batch-mode", "compile", "dependency:copy-dependencies", cwd=home)
+    run_build("mvn", "--quiet", "--batch-mode", "compile", "dependency:copy-dependencies", cwd=home)
     return ["java", "-cp", f"{home}/target/classes:{home}/target/dependency/*", "interop.Main"]
 
 
@@ -136,7 +136,7 @@ def timer_cases(language: str) -> list[str]:
     program(language)
     if language == "javascript":
         return ["node", str(BUILD / "javascript" / "timers.mjs")]
-    _run("go", "build", "-o", "timer-cases", "./timers", cwd=BUILD / "go")
+    run_build("go", "build", "-o", "timer-cases", "./timers", cwd=BUILD / "go")
     return [str(BUILD / "go" / "timer-cases")]
 
 
@@ -150,7 +150,7 @@ def running_consumer(language: str) -> list[str]:
         return ["node", str(BUILD / "javascript" / "consume.mjs")]
     if language == "java":
         return [*program(language)[:-1], "interop.Consume"]
-    _run("go", "build", "-o", "running-consumer", "./consume", cwd=BUILD / "go")
+    run_build("go", "build", "-o", "running-consumer", "./consume", cwd=BUILD / "go")
     return [str(BUILD / "go" / "running-consumer")]
 
 
@@ -160,12 +160,12 @@ def build_examples(language: str) -> tuple[list[str], list[str]]:
     program(language)
     home, source, kit = BUILD / language, EXAMPLES / language, EXAMPLES.parent / "testkits" / language
     if language == "go":
-        _run("go", "test", "-c", "-vet=off", "-o", str(home / "example-tests"), ".", cwd=source)
-        _run("go", "build", "-buildvcs=false", "-o", str(home / "mistakes"), "./mistakes", cwd=source)
+        run_build("go", "test", "-c", "-vet=off", "-o", str(home / "example-tests"), ".", cwd=source)
+        run_build("go", "build", "-buildvcs=false", "-o", str(home / "mistakes"), "./mistakes", cwd=source)
         return [str(home / "example-tests")], [str(home / "mistakes")]
     if language == "java":
         path, files = f"{home}/examples:{home}/target/dependency/*", [*source.glob("*.java"), kit / "TestServer.java"]
-        _run("javac", "-cp", path, "-d", "examples", *map(str, files), cwd=home)
+        run_build("javac", "-cp", path, "-d", "examples", *map(str, files), cwd=home)
         java = [*_JAVA, "-cp", path]
         return [*java, "RetryExample"], [*java, "Mistakes"]
     shutil.copytree(kit, home / "node_modules" / "refjs-test", dirs_exist_ok=True)
@@ -179,14 +179,14 @@ def build_driver(language: str) -> list[str]:
     program(language)
     home, source = BUILD / language, EXAMPLES.parent / "drivers" / language
     if language == "go":
-        _run("go", "build", "-buildvcs=false", "-o", str(home / "driver"), ".", cwd=source)
+        run_build("go", "build", "-buildvcs=false", "-o", str(home / "driver"), ".", cwd=source)
         return [str(home / "driver")]
     if language == "rust":
-        _run("cargo", "build", "--quiet", "--locked", cwd=source, CARGO_TARGET_DIR=str(home / "target"))
+        run_build("cargo", "build", "--quiet", "--locked", cwd=source, CARGO_TARGET_DIR=str(home / "target"))
         return [str(home / "target" / "debug" / "driver")]
     if language == "java":
         path = f"{home}/driver:{home}/target/dependency/*"
-        _run("javac", "-cp", path, "-d", "driver", str(source / "Driver.java"), cwd=home)
+        run_build("javac", "-cp", path, "-d", "driver", str(source / "Driver.java"), cwd=home)
         return [*_JAVA, "-cp", path, "Driver"]
     if language == "javascript":
         return ["node", str(shutil.copy(source / "driver.mjs", home))]
@@ -224,7 +224,7 @@ def _installed(name: str, module: str) -> str:
         return found
     require("go")
     BUILD.mkdir(parents=True, exist_ok=True)
-    _run("go", "install", module, cwd=BUILD, GOBIN=str(BUILD))
+    run_build("go", "install", module, cwd=BUILD, GOBIN=str(BUILD))
     return str(BUILD / name)
 
 
@@ -235,7 +235,7 @@ def build_page() -> Path:
     BUILD.mkdir(parents=True, exist_ok=True)
     home = _copy("browser")
     _install_npm_packages(home)
-    _run("npx", "esbuild", "page.mjs", "--bundle", "--format=esm", "--outfile=page.js", cwd=home)
+    run_build("npx", "esbuild", "page.mjs", "--bundle", "--format=esm", "--outfile=page.js", cwd=home)
     page = home / "page.html"
     page.write_text('<!doctype html><title>running</title><body><script type="module" src="page.js"></script></body>')
     return page
@@ -256,7 +256,7 @@ def chromium() -> str:
     unpacked, start = home / "unpacked", home / "start"
     unpacked.mkdir(exist_ok=True)
     # The package is made for AWS Lambda, and supplies missing libraries only if it believes that it runs there.
-    _run("node", "unpack.mjs", cwd=home, TMPDIR=str(unpacked), AWS_EXECUTION_ENV="AWS_Lambda_nodejs22.x")
+    run_build("node", "unpack.mjs", cwd=home, TMPDIR=str(unpacked), AWS_EXECUTION_ENV="AWS_Lambda_nodejs22.x")
     start.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH="{unpacked}/al2023/lib" exec "{unpacked}/chromium" "$@"\n')
     start.chmod(0o755)
     return str(start)
