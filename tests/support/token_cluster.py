@@ -35,25 +35,25 @@ class Realm:
     def __init__(self) -> None:
         self.operator, self.system = operator_key(), account_key()
         self.operator_jwt = operator_token(self.operator)
-        self._issued = itertools.count(int(time.time()) - 1000)
+        self._issued = itertools.count(int(time.time()) - 100_000)
         self.preload = {self.system.public: account_token(self.system, self.operator, name="SYS")}
 
-    def jwt(self, account: Key, limits: dict[str, object] | None = None, **body: object) -> str:
+    def jwt(self, account: Key, limits: dict[str, object] | None = None, *, expires: int = 0, **body: object) -> str:
         """Return a JWT of an account with JetStream, issued one second after the previous JWT."""
         limits = {**UNLIMITED, **JETSTREAM, **(limits or {})}
-        return account_token(
-            account, self.operator, **{"limits": limits, "claims": {"iat": next(self._issued)}, **body}
-        )
+        claims = {"iat": next(self._issued), **({"exp": expires} if expires else {})}
+        return account_token(account, self.operator, **{"limits": limits, "claims": claims, **body})
 
     def account(self, limits: dict[str, object] | None = None, **body: object) -> Key:
         """Create an account and preload its JWT."""
         key = account_key()
-        self.preload[key.public] = self.jwt(key, limits, **body)
+        self.preload[key.public] = self.jwt(key, limits, expires=0, **body)
         return key
 
     def deletion(self, *accounts: Key) -> str:
-        """Return the body of a request that deletes ``accounts``."""
-        return token("generic", self.operator.public, self.operator, {"accounts": [key.public for key in accounts]})
+        """Return the body of a request that deletes ``accounts``, issued one second after the previous JWT."""
+        body: dict[str, object] = {"accounts": [key.public for key in accounts], "claims": {"iat": next(self._issued)}}
+        return token("generic", self.operator.public, self.operator, body)
 
     def config(self, resolver: str) -> str:
         """Return a server configuration with the given resolver."""

@@ -78,7 +78,8 @@ class AccountQuota:
         )
         if self.limits_bytes and not was_limited:  # Changes are not tracked without a limit.
             self._stored = StoredBytes(self.assigned.configs, self._hosted)
-        self.bounds_bytes = self.limits_bytes or self._server.bounds_bytes
+        lacks_tier = any(not self.has_limits_for_replica_count(each) for each in self.assigned.configs.values())
+        self.bounds_bytes = self.limits_bytes or self._server.bounds_bytes or lacks_tier
         self.is_watched = self.bounds_bytes or self._server.is_bounded
 
     # -- streams --------------------------------------------------------------------------------------------------
@@ -88,6 +89,8 @@ class AccountQuota:
         self._release_reservation(config.name)
         self.assigned.set_stream(config)
         self._server.reserve_bytes(config.storage, max(config.max_bytes, 0))
+        if not self.has_limits_for_replica_count(config):  # Such a stream must refuse every message.
+            self.bounds_bytes = self.is_watched = True
 
     def remove(self, name: str) -> None:
         """Stop counting a deleted stream."""
@@ -228,18 +231,26 @@ class AccountQuota:
 
     # -- consumers ------------------------------------------------------------------------------------------------
 
-    def consumers_max(self, stream: StreamConfig, default: int) -> int:
-        """Return the maximum number of consumers for a stream, or 0 if the number is unlimited."""
-        bounds = [
-            limit
-            for limit in (stream.max_consumers, self._limits_for_replica_count(stream.num_replicas).max_consumers)
-            if limit > 0
-        ]
-        return min(bounds, default=default)
+    def find_consumer_limits(self, stream: StreamConfig, consumer: ConsumerConfig, default: int) -> tuple[int, int]:
+        """Return how many consumers a stream may have in all, and how many in the tier of ``consumer`` (CLU-ACC-004).
+
+        0 means no limit. ``default`` applies if neither the stream nor the account sets a limit.
+        """
+        of_tier = max(self._limits_for_replica_count(_count_replicas(stream, consumer)).max_consumers, 0)
+        return stream.max_consumers if stream.max_consumers > 0 else 0 if of_tier else default, of_tier
+
+    def is_same_tier(self, stream: StreamConfig, one: ConsumerConfig, other: ConsumerConfig) -> bool:
+        """Return whether two consumers of a stream count toward the same limit of the account."""
+        return not self._tiers or _count_replicas(stream, one) == _count_replicas(stream, other)
+
+    def check_consumer_tier(self, stream: StreamConfig, consumer: ConsumerConfig) -> ApiError | None:
+        """Return an error if the account has tiers, but none for the consumer's replica count."""
+        is_missing = len(self._tiers) > 0 and tier_name(_count_replicas(stream, consumer)) not in self._tiers
+        return table.NO_LIMITS if is_missing else None
 
     def find_ack_pending_max(self, stream: StreamConfig, consumer: ConsumerConfig) -> int:
         """Return the maximum number of unacknowledged messages for a consumer, or 0 if the number is unlimited."""
-        limits = self._limits_for_replica_count(consumer.num_replicas or stream.num_replicas)
+        limits = self._limits_for_replica_count(_count_replicas(stream, consumer))
         bounds = [most for most in (limits.max_ack_pending, self._server.bounds.max_ack_pending) if most > 0]
         return min(bounds, default=0)
 
@@ -274,6 +285,13 @@ class AccountQuota:
 def tier_name(replicas: int) -> str:
     """Return the name of the limits tier for a replica count, such as ``R3``."""
     return f"R{replicas}"
+
+
+def _count_replicas(stream: StreamConfig, consumer: ConsumerConfig) -> int:
+    """Return the replica count that selects a consumer's tier."""
+    from refjs.core.consumer.config import replica_count  # noqa: PLC0415 - loaded with the first consumer
+
+    return replica_count(consumer, stream)
 
 
 def _byte_limit(limits: JetStreamLimits, storage: StorageKind) -> int:

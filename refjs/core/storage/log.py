@@ -102,6 +102,9 @@ class Log(ABC, Generic[E]):
         """
         return False
 
+    def request_compaction(self) -> None:
+        """Make ``needs_compaction`` true however short the log is, unless the log manages its own compaction."""
+
     def compact(self, snapshot: bytes) -> None:
         """Replace all entries with ``snapshot``, which is the state after applying all committed entries."""
 
@@ -158,6 +161,7 @@ class DurableLog(Log[E]):
 
     def __init__(self, disk: Disk, wal: Wal, codec: Codec[E]) -> None:
         """Wrap a ``wal`` that has already been recovered. Callers normally use ``open`` instead."""
+        self._is_compaction_due = False
         self._disk = disk
         self._wal = wal
         self._codec = codec
@@ -214,10 +218,13 @@ class DurableLog(Log[E]):
         return self.damage is None
 
     def needs_compaction(self) -> bool:
-        return self.damage is None and self._wal.size > _LONG + 2 * len(self.snapshot)
+        return self.damage is None and (self._is_compaction_due or self._wal.size > _LONG + 2 * len(self.snapshot))
+
+    def request_compaction(self) -> None:
+        self._is_compaction_due = True
 
     def compact(self, snapshot: bytes) -> None:
         # The snapshot forgets the deleted streams, so a power failure must not bring their files back.
         self._disk.sync_now()
         self._wal.replace_with_checkpoint(self._wal.next_index, snapshot, [])
-        self.snapshot = snapshot
+        self.snapshot, self._is_compaction_due = snapshot, False

@@ -256,14 +256,12 @@ class SystemRequests(AccountWatcher):
         from refjs.core.api_json import answers
         from refjs.core.errors.table import REQUIRED_API_LEVEL
         from refjs.core.jetstream.api_level import requires_higher_level
-        from refjs.core.replica.metadata_entries import RemoveStream
 
         text = '{"type":"io.nats.jetstream.api.v1.account_purge_response","initiated":true}'
         if requires_higher_level(message.headers(), self._engine.profile):
             text = answers.encode_error_response("account_purge_response", REQUIRED_API_LEVEL).decode()
-        elif (streams := jetstream.streams.get(name)) is not None:
-            for stream in list(streams.assignments):
-                jetstream.propose(RemoveStream(name, stream))
+        else:
+            jetstream.purge_account(name)
         self._post_reply(self._system, message.reply, text)
         return True
 

@@ -1,7 +1,8 @@
 """Usage reports, which make an account's limits and counters apply to the whole cluster (CLU-ACC-002, CLU-ACC-003).
 
 A server reports only the figures that matter: connections and stored bytes if the account has a limit on them, and
-the figures in ``/jsz``. It reports a change in connections immediately, and other changes with its status.
+the figures in ``/jsz``. It always reports leaf nodes, because they may serve an account's JetStream API (STR-API-012).
+It reports a change in connections immediately, and other changes with its status.
 """
 
 from __future__ import annotations
@@ -70,8 +71,8 @@ class ClusterUsage(NoteReceiver):
 
     def on_connections_changed(self, account: Account) -> None:
         """Note that a client or leaf node has joined or left ``account``."""
-        limits = account.config.limits
-        if limits.max_connections > NO_LIMIT or limits.max_leafnodes > NO_LIMIT:
+        has_leafnodes = len(account.leafnodes) > 0 or self._sent.get(account.name, _EMPTY).leafnodes.count > 0
+        if has_leafnodes or account.config.limits.max_connections > NO_LIMIT:
             self.changed[account.name] = account
 
     def on_account_added(self, account: Account) -> None:
@@ -109,7 +110,7 @@ class ClusterUsage(NoteReceiver):
         if limits.max_connections > NO_LIMIT and account.connections:
             newest = self._engine.router.connections[next(reversed(account.connections))]
             clients = _Connections(len(account.connections), newest.started)
-        if limits.max_leafnodes > NO_LIMIT and (inbound := _inbound_leafnodes(account)):
+        if account.leafnodes and (inbound := _inbound_leafnodes(account)):
             leafnodes = _Connections(len(inbound), inbound[-1].started)
         streams = None if jetstream is None else jetstream.streams.get(account.name)
         if streams is None:
@@ -147,7 +148,7 @@ class ClusterUsage(NoteReceiver):
     # -- the other servers' usage -------------------------------------------------------------------------------
 
     def on_peer_online(self, peer: ServerId) -> None:
-        if self._has_any_account_limits():
+        if self._has_any_account_limits() or any(each.leafnodes.count for each in self._sent.values()):
             self._send_usage([peer], self._sent, is_complete=True, wants_reply=True)
         else:  # Without limits, nothing is urgent, so the counters travel with the next status.
             self._sent = {}

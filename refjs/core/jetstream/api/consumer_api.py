@@ -117,6 +117,8 @@ class ConsumerApi:
     ) -> ConsumerConfig | ApiError:
         """Return the requested configuration with its defaults filled in, or the first error in it."""
         profile, quota = self._engine.profile, self._streams.quota
+        if (refused := quota.check_consumer_tier(stream_config, asked.config)) is not None:
+            return refused
         config = rules.with_defaults(asked.config, stream_config, profile, pedantic=asked.pedantic, known=known)
         if isinstance(config, ApiError):
             return config
@@ -137,7 +139,7 @@ class ConsumerApi:
             return False
         if stream.replica.stream.config.retention is Retention.WORK_QUEUE:  # The filters must not overlap.
             return True
-        limit = self._consumer_limit(stream)
+        limit = self._find_lowest_consumer_limit(stream, config)
         # The store keeps only a few incremental counts of pending messages, so such counts run one after the other.
         if limit > 0 and may_need_incremental_count(stream, config):
             return True
@@ -186,7 +188,7 @@ class ConsumerApi:
         if known is None:
             if asked.action is Action.UPDATE:
                 return table.CONSUMER_DOES_NOT_EXIST
-            if not sourcing.is_sourcing_consumer(config) and self._is_at_consumer_limit(stream):
+            if not sourcing.is_sourcing_consumer(config) and self._is_at_consumer_limit(stream, config):
                 return table.MAXIMUM_CONSUMERS_LIMIT
             return rules.check_new(config, stream_config, others)
         if asked.action is Action.CREATE and (
@@ -215,21 +217,25 @@ class ConsumerApi:
             return None
         return table.CONSUMER_NAME_EXIST
 
-    def _is_at_consumer_limit(self, stream: StreamHost) -> bool:
-        """Return whether the stream has reached its consumer limit (STR-RET-009).
+    def _is_at_consumer_limit(self, stream: StreamHost, config: ConsumerConfig) -> bool:
+        """Return whether the stream, or the tier of a new consumer, has reached its consumer limit (CLU-ACC-004).
 
-        The internal consumers that feed mirrors and sources do not count toward a stream's consumer limit.
+        The internal consumers that feed mirrors and sources do not count toward a limit (STR-RET-009).
         """
-        limit = self._consumer_limit(stream)
-        consumers = stream.replica.consumers
-        if limit <= 0 or len(consumers) < limit:
+        consumers, stream_config = stream.replica.consumers, stream.replica.stream.config
+        if not 0 < self._find_lowest_consumer_limit(stream, config) <= len(consumers):
             return False
-        return sum(not sourcing.is_sourcing_consumer(each.config) for each in consumers.values()) >= limit
+        quota, default = self._streams.quota, self._engine.profile.default_max_consumers
+        of_stream, of_tier = quota.find_consumer_limits(stream_config, config, default)
+        counted = [each.config for each in consumers.values() if not sourcing.is_sourcing_consumer(each.config)]
+        in_tier = sum([quota.is_same_tier(stream_config, config, each) for each in counted])
+        return 0 < of_stream <= len(counted) or 0 < of_tier <= in_tier
 
-    def _consumer_limit(self, stream: StreamHost) -> int:
-        """Return the maximum number of consumers for a stream, or a value of 0 or less if there is no limit."""
+    def _find_lowest_consumer_limit(self, stream: StreamHost, config: ConsumerConfig) -> int:
+        """Return the lowest limit on the number of consumers that applies to a new consumer, or 0 if there is none."""
         default = self._engine.profile.default_max_consumers
-        return self._streams.quota.consumers_max(stream.replica.stream.config, default)
+        limits = self._streams.quota.find_consumer_limits(stream.replica.stream.config, config, default)
+        return min([limit for limit in limits if limit > 0], default=0)
 
     def _propose_create_or_update(
         self, request: ApiRequest, stream: StreamHost, name: str, config: ConsumerConfig

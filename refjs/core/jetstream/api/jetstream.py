@@ -117,6 +117,13 @@ class JetStream(AccountWatcher):
         elif account.name in self._services:
             self._services.pop(account.name).close()
 
+    def purge_account(self, name: str) -> None:
+        """Delete an account's streams, even if the account was deleted or has lost JetStream (EVT-REQ-007)."""
+        for stream in [each.name for each in self.assignments() if each.account == name]:
+            self.propose(RemoveStream(name, stream))
+        self.meta.request_compaction()  # The log still holds the configurations of the deleted streams.
+        self._keeper.schedule_if_needed()
+
     def shut_down(self, fault: str = "") -> None:
         """Stop serving JetStream in all accounts, leaving the stored data unchanged (PRO-LIV-003)."""
         self.ended, self.fault, self._engine.is_jetstream_ended = True, fault, True

@@ -62,7 +62,7 @@ def check_storage_quota(
         return error
     text = f'JetStream {_storage_name(config.storage)} resource limits exceeded for account: "{account.name}"'
     engine.log_rate_limited(Level.WARN, text)
-    return table.ACCOUNT_RESOURCES_EXCEEDED
+    return table.ACCOUNT_RESOURCES_EXCEEDED if quota.has_limits_for_replica_count(config) else table.NO_LIMITS
 
 
 def check_server_storage(engine: Engine, quota: AccountQuota, storage: StorageKind, size: int) -> ApiError | None:
