@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 from refjs.core.cluster.recovery.single_replica_recovery import TIMEOUT
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
+from sim.checkers.online.stepped_removals import judge_stepped_removals
 from sim.clients.concurrent_admin import TAGS, TIMEOUT_NS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.small_sizes import small_sizes
@@ -174,7 +176,13 @@ def with_small_thresholds(scenario: Scenario) -> Scenario:
     With tiny thresholds, a few dozen messages exercise code paths that normally need millions of messages.
     """
     question = f"Does `{scenario.name}` pass if pages, segments and incremental steps hold only a few messages each?"
-    return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=small_sizes)
+    return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=_small_and_judged)
+
+
+@contextmanager
+def _small_and_judged() -> Iterator[None]:
+    with small_sizes(), judge_stepped_removals():
+        yield
 
 
 def plan_with_scripts(

@@ -57,7 +57,7 @@ def _state(client: VirtualClient) -> dict[str, int]:
 def test_large_purge_is_incremental_with_consistent_counts(
     storage: str, request_body: object, count: int, *, in_parts: bool
 ) -> None:
-    """Info and counts are correct between steps, and the response comes at the end. A small purge takes one step."""
+    """The counts are correct between steps, and the response comes at the end. A small purge takes one step."""
     server, client = _filled(storage)
     seen, answer = _watch(server, client, "PURGE", request_body)
     assert answer["purged"] == count
@@ -69,14 +69,24 @@ def test_large_purge_is_incremental_with_consistent_counts(
 def _watch(
     server: VirtualServer, client: VirtualClient, what: str, body: object
 ) -> tuple[list[int], dict[str, object]]:
-    """Return the message count in each turn until a request is answered, and the response."""
+    """Return the stored message count in each turn until a request is answered, and the response."""
     request = wire.pub(f"$JS.API.STREAM.{what}.S".encode(), json.dumps(body).encode(), b"later")
     client.send(wire.sub(b"later", b"2") + request)
     seen: list[int] = []
     while not (answers := received(client)):
-        seen.append(_state(client)["messages"])
+        seen.append(_count_between_steps(server))
         server.advance(1)
     return seen, json.loads(answers[0].payload)
+
+
+def _count_between_steps(server: VirtualServer) -> int:
+    """Return the number of stored messages, which no client can ask the stream for until the last step."""
+    assert server.broker.jetstream is not None
+    replica = server.broker.jetstream.streams["$G"].hosts["S"].replica
+    store = replica.stream.store
+    assert sum(chain.count for chain in store.subjects.values.values()) == len(store)
+    assert all(each.num_pending == len(store) for each in replica.consumers.values() if not each.filters)
+    return len(store)
 
 
 @pytest.mark.req("STR-PRG-001")
@@ -84,10 +94,10 @@ def test_restart_during_a_purge_restores_no_purged_message() -> None:
     """Purged messages stay purged, the remaining state is consistent, and messages outside the purge remain."""
     server, client = _filled("file")
     client.send(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"seq":9001}', b"later"))
-    left = _state(client)
+    left = _count_between_steps(server)
     server.restart()
-    assert _state(connect(server)) == left
-    assert left["last_seq"] == _MANY
+    state = _state(connect(server))
+    assert (state["messages"], state["first_seq"], state["last_seq"]) == (left, _MANY - left + 1, _MANY)
 
 
 @pytest.mark.req("STR-LIM-001", "STR-UPD-007")
@@ -133,7 +143,7 @@ def test_deleting_an_interest_consumer_releases_messages_incrementally(*, is_las
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.CONSUMER.DELETE.S.C", b"", b"later"))
     seen: list[object] = []
     while not (answers := received(client)):
-        seen.append(ask(client, "STREAM.INFO.S", {})["state"])
+        seen.append(ask(client, "STREAM.LIST")["streams"])
         server.advance(1)
     assert json.loads(answers[0].payload)["success"]
     assert (len(seen) > _MANY // FEW) != is_last
@@ -157,7 +167,7 @@ def test_switch_to_interest_retention_removes_messages_incrementally(storage: st
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.STREAM.UPDATE.S", body.encode(), b"later"))
     seen: list[int] = []
     while not (answers := received(client)):
-        seen.append(_messages(client))
+        seen.append(_count_between_steps(server))
         server.advance(1)
     assert json.loads(answers[0].payload)["config"]["retention"] == "interest"
     assert max(before - after for before, after in pairwise([*seen, _messages(client)])) <= FEW
@@ -184,12 +194,14 @@ def test_lowered_max_age_is_enforced_incrementally() -> None:
 
 @pytest.mark.req("STR-LIM-010")
 def test_many_expired_messages_are_removed_incrementally() -> None:
-    """If many messages expire at once, each turn removes some, and soon all are gone."""
+    """If many messages expire at once, each turn removes some, and a request waits until all are gone."""
     server, client = _filled("memory", max_age=SECOND)
     server.advance(SECOND + (250 - _MANY // 1000) * MILLISECOND)  # expiry is checked every 250 ms
-    left = _state(client)["messages"]
-    assert 0 < left < _MANY
+    assert 0 < _count_between_steps(server) < _MANY
+    client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.STREAM.INFO.S", b"", b"later"))
+    assert not received(client)
     server.advance(100)
+    assert [json.loads(each.payload)["state"]["messages"] for each in received(client)] == [0]
     assert _state(client)["messages"] == 0
 
 

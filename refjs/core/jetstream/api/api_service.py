@@ -19,6 +19,7 @@ from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.api.metadata_log import MetadataLog
+from refjs.core.jetstream.api.request_order import bind_request_to_sender
 from refjs.core.jetstream.api.request_owner import RequestOwner
 from refjs.core.jetstream.api_level import requires_higher_level
 from refjs.core.subject.grammar import matches
@@ -255,12 +256,20 @@ class ApiService:
         decider = decider or self._assign_deciding_server(endpoint, message, find)
         if decider.server not in ("", self._engine.options.server_name):
             return
-        if decider.server and (refusal := owner.offline_error(words, stream)):
+        host = self._streams.hosts.get(stream)
+        if host is not None and host.gate.end and endpoint in _OF_ONE_STREAM:  # STR-LIM-015
+            retry = partial(self._retry_request, decider=decider)
+            host.gate.defer_read(bind_request_to_sender(self._engine.router, message, retry))
+        elif decider.server and (refusal := owner.offline_error(words, stream)):
             self._serve_request(endpoint, tokens, message, refusal)
         elif owner.is_responsible_for(stream):
             self._serve_request(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
         elif decider.server:
             self._forward_request(message, decider, find)
+
+    def _retry_request(self, message: Message, decider: Decider) -> None:
+        if self._subscriptions:  # Otherwise, the account has lost JetStream while the request waited.
+            self._dispatch_request(message, decider)
 
     def _check_leaderless_consumer_create(
         self, endpoint: _Endpoint, tokens: list[str], message: Message
@@ -326,7 +335,8 @@ class ApiService:
         if requires_higher_level(request.block, profile):
             refusal = table.REQUIRED_API_LEVEL
         elif not self._enabled and self._requires_jetstream_account(endpoint):
-            if self._streams.account.leafnodes:  # A remote server may handle the request (STR-API-012).
+            account = self._streams.account
+            if account.leafnodes or account.remote.leafnodes:  # A leaf node may handle the request (STR-API-012).
                 return
             refusal = table.NOT_ENABLED_FOR_ACCOUNT
         elif refusal is not None:

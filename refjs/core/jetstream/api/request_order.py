@@ -13,6 +13,18 @@ from refjs.core.engine.router import Router
 from refjs.core.types.message import Client, Message
 
 
+def bind_request_to_sender(router: Router, message: Message, take: Callable[[Message], object]) -> Callable[[], None]:
+    """Return a function that passes ``message`` to ``take`` as if its client had just sent it."""
+    speaker, requester, remote_speaker = router.speaker, router.requester, router.remote_speaker
+
+    def ask() -> None:
+        router.speaker, router.requester, router.remote_speaker = speaker, requester, remote_speaker
+        take(message)
+        router.speaker, router.requester, router.remote_speaker = None, None, ""
+
+    return ask
+
+
 @final
 class RequestOrder:
     """The queued API requests of one account, by client.
@@ -34,14 +46,7 @@ class RequestOrder:
         """
         if message.origin not in self._waiting:
             return False
-        speaker, requester, remote_speaker = router.speaker, router.requester, router.remote_speaker
-
-        def ask() -> None:
-            router.speaker, router.requester, router.remote_speaker = speaker, requester, remote_speaker
-            take(message)
-            router.speaker, router.requester, router.remote_speaker = None, None, ""
-
-        self._waiting[message.origin].append(ask)
+        self._waiting[message.origin].append(bind_request_to_sender(router, message, take))
         return True
 
     def release_all_requests(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Final, final
 
 from refjs.core.account.account import Account
@@ -48,6 +49,7 @@ from refjs.core.jetstream.consumers.reply_subjects import (
     v1_prefix,
     v2_prefix,
 )
+from refjs.core.jetstream.streams.read_gate import ReadGate
 from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica
@@ -122,6 +124,7 @@ class StreamGroup(ABC):
     replica: Replica
     advisories: Advisories
     pending_changes: PendingChanges
+    gate: ReadGate
 
     @abstractmethod
     def propose(self, entry: GroupEntry, answer: acks.Answer | None = None) -> None:
@@ -187,6 +190,7 @@ class ConsumerHost(Worker):
         """The last known ``max_ack_pending``, which is used to detect an update of the limit."""
         self._time_passes = False  # Whether an AdvanceTime entry is proposed but not committed yet.
         self._acked: list[Seq] = []  # The acks that arrived in this event loop turn and are not proposed yet.
+        self._end_status = b""  # The status that tells a pull request why this host has stopped serving.
         self._idle = Inactivity(consumer, engine.now)
         self._pause = ConsumerPause(consumer, group.advisories)
 
@@ -254,6 +258,7 @@ class ConsumerHost(Worker):
             for index in range(len(decision.messages)):
                 self.service.give_back(decision, index)
         self.service.close(reason)
+        self._end_status = headers.build(b"409 %b" % reason.encode(), [])
         self.engine.timers.set(self._timer, None)
 
     def delete(self, answer: acks.Answer | None = None) -> None:
@@ -391,13 +396,28 @@ class ConsumerHost(Worker):
         if isinstance(service, PullRequests):
             if body != self._last_body:
                 self._last_body, self._last_demand = body, decode_pull_request(body)
-            if service.add_request(reply, self._last_demand):
+            if self._last_demand.no_wait and self._is_held_by_removal():  # Its status depends on ``num_pending``.
+                self.group.gate.defer_read(partial(self._retry_pull_request, reply, body))
+            elif service.add_request(reply, self._last_demand):
                 self._searches = True
             if service.last_valid_request == self.engine.now:
                 self._idle.since = self.engine.now
             self.wake()
         else:
             self.engine.router.post(self.account, reply, b"", len(_PUSH_BASED), _PUSH_BASED)
+
+    def _retry_pull_request(self, reply: Subject, body: bytes) -> None:
+        if self._subscriptions:
+            self._queue_or_reject_pull_request(reply, body)
+        else:
+            self.engine.router.post(self.account, reply, b"", len(self._end_status), self._end_status)
+
+    def _is_held_by_removal(self) -> bool:
+        """Return whether an unfinished removal may take a message that this consumer could deliver (STR-LIM-015)."""
+        end, consumer = self.group.gate.end, self.consumer
+        return end > 0 and (
+            consumer.next_seq < end or len(consumer.first) > 0 or 0 < consumer.pending.lowest_stream_seq() < end
+        )
 
     def _receive_flow_control_reply(self, message: Message) -> bool:
         service = self.service
@@ -436,6 +456,8 @@ class ConsumerHost(Worker):
             # The next pull request may again advance the consumer past messages that do not match its filters.
             self._searches = True
             return
+        if self.group.gate.end and self._is_held_by_removal():
+            return  # The gate wakes this consumer when it opens.
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_interest(self.engine.now, heard=self.service.active())
         if self._in_flight is None:

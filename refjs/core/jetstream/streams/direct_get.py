@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final, final
 
 from refjs.core.account.account import Account
@@ -12,6 +13,7 @@ from refjs.core.api_json.delivery_requests import DirectGetRequest, decode_direc
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
+from refjs.core.jetstream.streams.read_gate import ReadGate
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.search import count_messages_for_get, first_seq_since_time, next_message_for_get, select
 from refjs.core.stream.stream import Stream
@@ -40,12 +42,15 @@ def direct_get_subscriptions(stream: str, receive: Receiver) -> list[Subscriptio
 class DirectGet:
     """The handler for one stream's direct get requests."""
 
-    def __init__(self, engine: Engine, account: Account, stream: Stream, lose: Callable[[LostMessage], None]) -> None:
+    def __init__(
+        self, engine: Engine, account: Account, stream: Stream, lose: Callable[[LostMessage], None], gate: ReadGate
+    ) -> None:
         """Serve reads from ``stream``, calling ``lose`` for each message that cannot be read from disk."""
         self._engine = engine
         self._account = account
         self._stream = stream
         self._lose = lose
+        self._gate = gate
         self._waiting: deque[tuple[Subject, DirectGetRequest]] = deque()
         self._timer = Timer(self._serve_queued_requests)
         self._turn: Nanos = 0
@@ -87,6 +92,8 @@ class DirectGet:
                 message = select(self._stream.store, request.seq, last_of, next_of, request.start_time)
                 if message is None:
                     self._send_status(reply, b"404 Message Not Found", [])
+                elif message.seq < self._gate.end:
+                    self._defer_request(reply, request)
                 elif self._report_if_message_lost(message):
                     self._send_status(reply, b"500 Message Lost", [])
                 else:
@@ -94,9 +101,20 @@ class DirectGet:
             except UnreadableMessage as error:
                 self._report_read_error(reply, error)
 
+    def _defer_request(self, reply: Subject, request: DirectGetRequest) -> None:
+        self._gate.defer_read(partial(self._retry_request, reply, request, self._gate.abandoned))
+
+    def _retry_request(self, reply: Subject, request: DirectGetRequest, abandoned: int) -> None:
+        if abandoned == self._gate.abandoned:
+            self._answer_request(reply, request)
+        else:  # This replica may hold the result of half a removal.
+            self._send_status(reply, b"409 Leadership Change", [])
+
     def _answer_batch_or_multi_last(self, reply: Subject, request: DirectGetRequest) -> None:
         try:
-            if request.multi_last:
+            if self._gate.end:
+                self._defer_request(reply, request)
+            elif request.multi_last:
                 self._answer_multi_last(reply, request)
             else:
                 self._answer_batch(reply, request)

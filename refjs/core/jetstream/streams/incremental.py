@@ -17,7 +17,8 @@ create a filtered consumer     a ``Tally``, which needs no log entry      ``Crea
 
 Each removal step is a log entry, so the replicas agree after every step.  A crash between two steps leaves the
 removal incomplete, but never removes a message that should be retained. If the ``incremental`` option is off or few
-messages are affected, the leader proposes the requested entry directly.
+messages are affected, the leader proposes the requested entry directly. Readers wait at the stream's ``ReadGate`` from
+the first step until the last entry has been applied.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.group_restore import RestoringGroup
+from refjs.core.jetstream.streams.read_gate import PURGE, UPDATE
 from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica
@@ -79,18 +81,21 @@ class Sweep:
 
     The ``make`` callback returns the log entry for the sequence range ``[start, end)``. The ``left`` callback returns
     how many more messages may be removed. The ``finish`` callback receives the number of removed messages. The removal
-    stops before the sequence ``end``, or at the current end of the stream if ``end`` is 0.
+    stops before the sequence ``end``, or at the current end of the stream if ``end`` is 0. Each step closes the
+    stream's gate under the name ``removal``, and the caller opens it after the last entry.
     """
 
     def __init__(
         self,
         stream: SweptStream,
+        removal: str,
         make: Callable[[Seq, Seq], GroupEntry],
         left: Callable[[], int],
         finish: Callable[[int], None],
         end: Seq = 0,
     ) -> None:
         self._stream = stream
+        self._removal = removal
         self._make = make
         self._left = left
         self._finish = finish
@@ -116,6 +121,7 @@ class Sweep:
             return
         self._next = min(end_seq_for_count(store, start, min(left, self._part)), self._end)
         self._span = self._next - start
+        stream.gate.close(self._removal, self._end)
         stream.propose(self._make(start, self._next), self._schedule_next_step_or_finish)
 
     def _schedule_next_step_or_finish(self, outcome: GroupOutcome) -> None:
@@ -150,6 +156,7 @@ def purge_stream(stream: SweptStream, entry: Purge, answer: Answer) -> None:
 
     def finish(count: int) -> None:
         def notify(outcome: GroupOutcome) -> None:
+            stream.gate.open(PURGE)
             answer(Removed(outcome.count + count) if isinstance(outcome, Removed) else outcome)
 
         stream.propose(Purge(entry.subject, end, entry.keep, stream.timestamp()), notify)
@@ -157,7 +164,8 @@ def purge_stream(stream: SweptStream, entry: Purge, answer: Answer) -> None:
     def make(start: Seq, end: Seq) -> GroupEntry:
         return PurgeRange(entry.subject, start, end, stream.timestamp())
 
-    Sweep(stream, make, lambda: len(store) - entry.keep, finish, entry.seq).propose_next_removal(stream.engine.now)
+    sweep = Sweep(stream, PURGE, make, lambda: len(store) - entry.keep, finish, entry.seq)
+    sweep.propose_next_removal(stream.engine.now)
 
 
 def _convert_purge_keep_to_seq(store: MessageStore, entry: Purge) -> Purge:
@@ -201,17 +209,22 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
     If an interest stream retains many messages only for the deleted consumer, the leader first removes those messages
     in small steps.
     """
-    replica = stream.replica
+    replica, removal = stream.replica, f"delete {name}"
+
+    def notify(outcome: GroupOutcome) -> None:
+        stream.gate.open(removal)
+        answer(outcome)
 
     def finish(_count: int) -> None:
-        stream.propose(DeleteConsumer(name), answer)
+        stream.propose(DeleteConsumer(name), notify)
 
     def make(start: Seq, end: Seq) -> GroupEntry:
         return ReleaseForConsumer(name, start, end)
 
     def sweep_after(outcome: GroupOutcome) -> None:
         answer(outcome)
-        sweep = Sweep(stream, RemoveUnneeded, lambda: len(replica.stream.store), lambda _: None)
+        store = replica.stream.store
+        sweep = Sweep(stream, removal, RemoveUnneeded, lambda: len(store), lambda _: stream.gate.open(removal))
         sweep.propose_next_removal(stream.engine.now)
 
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1
@@ -219,7 +232,7 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
     if is_shared and _would_lose_empty_tokens(replica, name) and stream.choose_rules(RULES_7) >= RULES_7:
         stream.propose(DeleteConsumer(name, keeps_messages=True), sweep_after)
     elif may_be_large and len(find_unneeded_messages(replica.stream, replica.without(name), FEW)) > FEW:
-        Sweep(stream, make, lambda: len(replica.stream.store), finish).propose_next_removal(stream.engine.now)
+        Sweep(stream, removal, make, lambda: len(replica.stream.store), finish).propose_next_removal(stream.engine.now)
     else:
         finish(0)
 
@@ -287,7 +300,7 @@ def _trim_to_limits(stream: SweptStream, config: StreamConfig, limits: list[Limi
         is_enforced(limit, stream.replica.stream.config, config)
         and _count_messages_over_limit(stream, config, limit, FEW + 1) > FEW
     ):
-        Sweep(stream, make, left, next_limit).propose_next_removal(stream.engine.now)
+        Sweep(stream, UPDATE, make, left, next_limit).propose_next_removal(stream.engine.now)
     else:
         next_limit(0)
 
@@ -303,7 +316,7 @@ def _trim_for_interest_retention(stream: SweptStream, config: StreamConfig, fini
         )
         > FEW
     ):
-        Sweep(stream, RemoveUnneeded, lambda: len(store), lambda _count: finish()).propose_next_removal(
+        Sweep(stream, UPDATE, RemoveUnneeded, lambda: len(store), lambda _count: finish()).propose_next_removal(
             stream.engine.now
         )
     else:

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
-from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import apply_entry_and_notify
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
-from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
@@ -41,6 +39,9 @@ from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_resto
 from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
+from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
+from refjs.core.jetstream.streams.read_gate import UPDATE, ReadGate
+from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
@@ -71,19 +72,17 @@ from refjs.core.replica.outcomes import (
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.log import Log
-from refjs.core.stream import copying, counter
+from refjs.core.stream import copying
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import (
     Configure,
     DeleteMessage,
-    Duplicate,
     Expire,
     Fire,
     MessageLost,
     Publish,
     Purge,
     PurgeRange,
-    Refused,
     Removed,
     Skipped,
     Stored,
@@ -103,7 +102,7 @@ from refjs.core.wire import headers
 
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
-_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
+_EXPECTED_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
 
 
 @final
@@ -126,6 +125,8 @@ class StreamHost(SweptStream):
         self._scheduler = Scheduler(
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message
         )
+        self.gate = ReadGate(engine, self._wake_consumers)
+        self._rollups = RollupPurges(self)
         self._expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._checkpoints = CheckpointTimer(engine, lambda: self.log)
@@ -225,6 +226,10 @@ class StreamHost(SweptStream):
             self._start_serving_consumer(consumer, takes_over=True)
         self._scheduler.start_serving(self.replica.stream)
         self._expiry.start()
+        self._rollups.take_over()
+        store = self.replica.stream.store
+        if self.engine.incremental and self.replica.revision < self.assignment.revision and len(store):
+            self.gate.close(UPDATE, store.last_seq + 1)  # The previous leader may have begun to apply the update.
         self._propose_config_if_stale()
         self._sources.follow(self.replica.stream.config)
         self.leader_advisory_publisher().publish_leader_elected()
@@ -262,6 +267,7 @@ class StreamHost(SweptStream):
         self._scheduler.stop_serving()
         self.engine.timers.set(self._background.counting, None)  # ``drain`` restarts the count of ``num_pending``.
         self._expiry.stop()
+        self.gate.abandon_removals()
 
     def delete(self) -> None:
         """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
@@ -286,10 +292,10 @@ class StreamHost(SweptStream):
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = [Subscription(s.encode(), sink=self.receive, stores=True) for s in config.subjects]
-        direct = DirectGet(self.engine, self.account, self.replica.stream, self.remove_unreadable_message).receive
+        direct = DirectGet(self.engine, self.account, self.replica.stream, self.remove_unreadable_message, self.gate)
         if config.allow_direct:
-            self._subscriptions += direct_get_subscriptions(self.name, direct)
-        self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct)
+            self._subscriptions += direct_get_subscriptions(self.name, direct.receive)
+        self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct.receive)
         self.account.add_subscriptions(self._subscriptions)
 
     def _start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
@@ -378,6 +384,8 @@ class StreamHost(SweptStream):
             return
         message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
+        if needs_care and self.gate.end and headers.get(block, _EXPECTED_ON_SUBJECT):
+            self._expiry.finish_at_once()  # The condition must not find an expired message, and a publish cannot wait.
         if config.allow_msg_schedules:
             raise_rules_if_ends_schedule(self.engine, message)
         refused = check_file_message_size(self.replica.stream.config.storage, message)
@@ -423,6 +431,7 @@ class StreamHost(SweptStream):
         """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
         index = self.log.propose(entry)
         if index == 0:
+            self.gate.abandon_removals()
             return
         if answer is not None:
             self._answers[index] = answer
@@ -442,11 +451,14 @@ class StreamHost(SweptStream):
 
     def resume_after_unreadable_message(self) -> None:
         """Continue the deliveries and schedules that waited for an unreadable message."""
-        for consumer in self.consumers.values():
-            consumer.wake()
+        self._wake_consumers()
         if self.leading and self.restoring is None:
             self._scheduler.stop_serving()
             self._scheduler.start_serving(self.replica.stream)
+
+    def _wake_consumers(self) -> None:
+        for consumer in self.consumers.values():
+            consumer.wake()
 
     # -- queries ------------------------------------------------------------------------------------------------
 
@@ -502,9 +514,10 @@ class StreamHost(SweptStream):
                     self._on_entry_applied(index, entry, outcome)
                 else:
                     self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
-                    self._acks.send_acks_after_stepdown(
-                        index, outcome, is_counter=self.replica.stream.config.allow_msg_counter
-                    )
+                    config = self.replica.stream.config
+                    self._acks.send_acks_after_stepdown(index, outcome, is_counter=config.allow_msg_counter)
+                    if config.allow_rollup_hdrs and isinstance(outcome, (Skipped, BatchStored)):
+                        self._rollups.add(list_rollup_purges(outcome), self.log)
                 if not isinstance(entry, (Publish, Publishes)):
                     self._follow_up_on_every_replica(entry)
             self.replica.applies_format_5 = False
@@ -517,7 +530,10 @@ class StreamHost(SweptStream):
             self.engine.timers.set(self._background.counting, self.engine.now + 1)
 
     def _follow_up_on_every_replica(self, entry: GroupEntry) -> None:
+        if isinstance(entry, Purge):
+            self._rollups.on_purge_applied(entry)
         if isinstance(entry, Adopt):
+            self.gate.open(UPDATE)
             self._on_config_applied(entry)
         elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
             self.engine.free_discarded_messages(self.replica.stream.store.discarded)
@@ -566,8 +582,7 @@ class StreamHost(SweptStream):
         else:
             self._on_rare_entry_applied(entry, outcome)
         if isinstance(outcome, (Skipped, BatchStored)):
-            for purge in list_rollup_purges(outcome):
-                self.log.propose(purge)  # The loop in ``drain`` applies it.
+            self._rollups.add(list_rollup_purges(outcome), self.log)  # The loop in ``drain`` applies the purges.
         if self.replica.terminated:
             self._publish_terminated(entry, outcome)
         if self._answers:
@@ -590,7 +605,7 @@ class StreamHost(SweptStream):
             case ReleaseForConsumer():
                 pass
             case Expire():
-                self._expiry.is_proposed = False
+                self._expiry.on_expiry_applied(entry.timestamp)
                 self._notify_removal_and_markers(entry, outcome)
             case Fire():
                 self._on_schedule_fired(entry.seq, outcome)
@@ -703,97 +718,3 @@ class StreamHost(SweptStream):
                 if ended is not None and not purged:
                     host.on_pending_message_removed(ended)
         self.replica.terminated.clear()
-
-
-@final
-class PublishBuffer:
-    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
-
-    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
-        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
-        self._row_ends = row_ends
-        self._router = router
-        self._propose = propose
-        self._messages: list[Publish] = []
-        self._publishers: list[Subject] = []
-        """The reply subject of each buffered message."""
-
-    def add(self, message: Publish, publisher: Subject) -> None:
-        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
-        if not self._messages:
-            self._router.defer_proposal(self._propose_buffered_messages)
-        self._messages.append(message)
-        self._publishers.append(publisher)
-
-    def forget(self) -> None:
-        """Discard the buffered messages, for example because this server is no longer the leader."""
-        self._messages, self._publishers = [], []
-
-    def _propose_buffered_messages(self) -> None:
-        messages, publishers = self._messages, self._publishers
-        self.forget()
-        if len(messages) == 1:
-            self._propose(messages[0], publishers)
-        elif messages:
-            begin = 0
-            for end in self._row_ends(messages):
-                row = messages[begin:end]
-                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
-                begin = end
-
-
-@final
-class PubAcks:
-    """Sends the publish acks for one stream."""
-
-    def __init__(self, engine: Engine, account: Account, name: str) -> None:
-        self._router = engine.router
-        self._account = account
-        self._name = name
-        self.prefix = answers.pub_ack_prefix(name, engine.options.domain)
-        self._awaited: dict[int, list[Subject]] = {}
-
-    def expect(self, index: int, replies: list[Subject]) -> None:
-        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
-        self._awaited[index] = replies
-
-    def forget(self) -> None:
-        """Discard all pending publish acks, because another server is now the leader."""
-        self._awaited.clear()
-
-    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
-        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
-        publishers = self._awaited.get(index)
-        if publishers is not None:
-            del self._awaited[index]
-        return publishers
-
-    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
-        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
-        if not self._awaited:
-            return
-        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
-        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
-            if reply:
-                self.send(reply, each, is_counter=is_counter)
-
-    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
-        """Send an ack or an error to one publisher."""
-        if isinstance(outcome, Stored):
-            message = outcome.message
-            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
-            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
-        elif isinstance(outcome, Refused):
-            self.send_error(reply, outcome.error)
-        elif isinstance(outcome, Duplicate):
-            self.send_raw(reply, b'%b%d,"duplicate": true}' % (self.prefix, outcome.seq))
-        elif isinstance(outcome, Skipped):
-            self.send_raw(reply, b"%b%d}" % (self.prefix, outcome.seq))
-
-    def send_error(self, reply: Subject, error: ApiError) -> None:
-        """Send a publisher the error that explains why its message was not stored."""
-        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
-
-    def send_raw(self, reply: Subject, body: bytes) -> None:
-        """Send ``body`` to a publisher."""
-        self._router.post(self._account, reply, b"", 0, body)

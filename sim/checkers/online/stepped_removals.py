@@ -1,0 +1,150 @@
+"""Asserts that no client reads a message that a removal in steps has already condemned (STR-LIM-015).
+
+The judge knows nothing of how the server makes readers wait. It watches what each stream's leader proposes, applies and
+sends. It wraps methods of the core, so it needs the uncompiled core, as the small sizes do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Final, final
+from weakref import WeakKeyDictionary
+
+from refjs.core.jetstream.api import stream_api
+from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+from refjs.core.jetstream.streams.direct_get import DirectGet
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.entries import Adopt, DeleteConsumer, ReleaseForConsumer, RemoveUnneeded
+from refjs.core.replica.outcomes import BatchStored, list_rollup_purges
+from refjs.core.stream.entries import Expire, Purge, PurgeRange, Skipped, TrimPerSubject, TrimRange
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.units import Nanos, Seq
+
+_LAST_ENTRY: Final[dict[type, type]] = {
+    PurgeRange: Purge,
+    TrimRange: Adopt,
+    TrimPerSubject: Adopt,
+    RemoveUnneeded: Adopt,
+    ReleaseForConsumer: DeleteConsumer,
+}
+"""For each kind of step, the entry that ends its removal."""
+
+
+@final
+class _Term:
+    """What one server has done since it became a stream's leader."""
+
+    def __init__(self, host: StreamHost) -> None:
+        last_seq = host.replica.stream.store.last_seq
+        self.checked: tuple[Nanos, Seq] = (host.engine.now, last_seq)
+        """The time of the latest expiry check that has taken effect, and the last sequence at that time."""
+        self.proposed = self.checked
+        self.removals: dict[type, tuple[Seq, list[Seq]]] = {}
+        """For each unfinished removal, the last sequence when it began, and the older messages read since."""
+        if host.replica.revision < host.assignment.revision:
+            self.removals[Adopt] = (last_seq, [])
+
+
+@final
+class SteppedRemovals:
+    """The judge. ``examined`` counts the reads that it has seen, and ``steps`` the steps of removals."""
+
+    def __init__(self) -> None:
+        self._terms: WeakKeyDictionary[StreamHost, _Term] = WeakKeyDictionary()
+        self.examined = 0
+        self.steps = 0
+
+    def on_lead(self, host: StreamHost) -> None:
+        """Begin a term. A new leader must treat everything that has expired by now as gone."""
+        self._terms[host] = _Term(host)
+
+    def on_propose(self, host: StreamHost, entry: object, *_answer: object) -> None:
+        """Take an ``Expire`` entry for a new check, unless the previous check has left expired messages."""
+        term, stream = self._terms.get(host), host.replica.stream
+        if term is not None and isinstance(entry, Expire):
+            deadline = stream.next_deadline()
+            if deadline is not None and deadline <= term.proposed[0]:
+                self.steps += 1
+            else:
+                term.proposed = (host.engine.now, stream.store.last_seq)
+
+    def on_applied(self, host: StreamHost, _index: int, entry: object, outcome: object) -> None:
+        """Assert that a part of a removal has taken no message that was read after the removal began."""
+        term, store = self._terms.get(host), host.replica.stream.store
+        if term is None:
+            return
+        kind = _LAST_ENTRY.get(type(entry), type(entry))
+        for last, (_, read) in term.removals.items():
+            gone = [seq for seq in read if seq not in store]
+            assert not gone or last is not kind, f"{host.name}: message {gone[0]} was read during its removal"
+            read[:] = [seq for seq in read if seq not in gone]
+        if type(entry) in _LAST_ENTRY:
+            self.steps += 1
+            term.removals.setdefault(kind, (store.last_seq, []))
+        else:
+            term.removals.pop(kind, None)
+        if isinstance(outcome, Skipped | BatchStored) and list_rollup_purges(outcome):
+            term.removals.setdefault(Purge, (store.last_seq, []))
+        if isinstance(entry, Expire):
+            term.checked = term.proposed
+        elif isinstance(entry, Adopt):  # ``max_age`` may have changed.
+            term.checked = term.proposed = (0, 0)
+
+    def on_read(self, store: MessageStore, message: StoredMessage | None) -> None:
+        """Assert that a message which is being sent to a client has not expired, and remember it for ``on_applied``."""
+        hosts = [each for each in self._terms if each.leading and each.replica.stream.store is store]
+        if message is None or not hosts:
+            return
+        self.examined += 1
+        host = hosts[0]
+        term, config = self._terms[host], host.replica.stream.config
+        checked, last_seq = term.checked
+        if config.max_age and not (config.allow_msg_ttl and message.header_size) and message.seq <= last_seq:
+            assert message.ts + config.max_age > checked, (
+                f"{host.name}: message {message.seq} was read after it expired"
+            )
+        for began, read in term.removals.values():
+            if message.seq <= began and message.seq in store:
+                read.append(message.seq)
+
+
+@contextmanager
+def _call_first(owner: object, name: str, watch: Callable[..., object]) -> Iterator[None]:
+    """Call ``watch`` with the positional arguments of each call to a function, before the function itself."""
+    original = getattr(owner, name)
+
+    def wrapper(*arguments: object, **named: object) -> object:
+        watch(*arguments)
+        return original(*arguments, **named)
+
+    setattr(owner, name, wrapper)
+    try:
+        yield
+    finally:
+        setattr(owner, name, original)
+
+
+@contextmanager
+def judge_stepped_removals() -> Iterator[SteppedRemovals]:
+    """Judge every server in this process. A violation raises ``AssertionError`` in the server's turn."""
+    judge, select = SteppedRemovals(), vars(stream_api)["select"]
+
+    def on_get(store: MessageStore, *request: object) -> None:
+        judge.on_read(store, select(store, *request))
+
+    def on_direct_get(direct: DirectGet, _reply: object, message: StoredMessage, *_rest: object) -> None:
+        judge.on_read(vars(direct)["_stream"].store, message)
+
+    def on_delivery(consumer: ConsumerHost, message: StoredMessage, *_rest: object) -> None:
+        judge.on_read(consumer.group.replica.stream.store, message)
+
+    with ExitStack() as stack:
+        stack.enter_context(_call_first(StreamHost, "_start_serving", judge.on_lead))
+        stack.enter_context(_call_first(StreamHost, "propose", judge.on_propose))
+        stack.enter_context(_call_first(StreamHost, "_on_entry_applied", judge.on_applied))
+        stack.enter_context(_call_first(stream_api, "select", on_get))
+        stack.enter_context(_call_first(DirectGet, "_send_message", on_direct_get))
+        stack.enter_context(_call_first(ConsumerHost, "_send_message", on_delivery))
+        yield judge
