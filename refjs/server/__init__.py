@@ -2,7 +2,8 @@
 
 ``server.Server`` is an in-process server that consists of one broker and its listeners. ``event_loop`` passes events to
 the broker and executes the resulting effects. ``connection`` holds the code shared by all connection types. ``listen``,
-``listeners``, ``websocket_listener`` and ``monitor_listener`` open the sockets. ``reload`` compares two configurations.
+``listeners``, ``websocket_listener`` and ``monitor_listener`` open the sockets. ``reload`` compares two configurations,
+and ``current_config`` holds the one that all of these read.
 
 - ``commands``: nats-server's command line and the ``refjs serve`` process
 - ``conf``: the parser for configuration files

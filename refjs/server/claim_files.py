@@ -51,15 +51,19 @@ class ClaimFiles:
 
     def __init__(self, config: ResolverConfig) -> None:
         self.complete = config.kind is ResolverKind.FULL
+        self._directory = Path(config.directory).resolve()
+        self._directory.mkdir(parents=True, exist_ok=True)
+        self._preloaded = dict(config.preload)
+        self.configure(config)
+
+    def configure(self, config: ResolverConfig) -> None:
+        """Apply the resolver's settings at a start or a reload. Raise ``OSError`` if a JWT cannot be written."""
         self.deletes = config.allow_delete or not self.complete
         self.interval = config.interval
         self.timeout = config.timeout or LOOKUP_TIMEOUT
         self._hard = config.hard_delete or not self.complete
         self._limit = config.limit or _LIMIT
         self._ttl = config.ttl or (0 if self.complete else _TTL)
-        self._directory = Path(config.directory).resolve()
-        self._directory.mkdir(parents=True, exist_ok=True)
-        self._preloaded = dict(config.preload)
         self.store_preloaded_jwts(config.preload)
 
     def store_preloaded_jwts(self, tokens: tuple[tuple[str, str], ...]) -> None:

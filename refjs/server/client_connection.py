@@ -16,7 +16,6 @@ from refjs.core.types.message import Message
 from refjs.core.wire.parser import MAXIMUM_PAYLOAD, Parser, max_body_size
 from refjs.server.connection import Host, SocketConnection
 from refjs.server.layers.transport import Transport
-from refjs.server.options import Limits
 
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
 _STALL_MILLISECONDS: Final = 2
@@ -40,7 +39,8 @@ class ClientConnection(SocketConnection):
         self._kind = kind
         self._cookies = cookies
         self.tag = _TAGS[kind]
-        self._parser = Parser(host.limits.max_control_line, host.max_payload, host.limits.max_connect_line)
+        limits = self._settings.limits
+        self._parser = Parser(limits.max_control_line, host.max_payload, limits.max_connect_line)
         self._ahead: deque[bytes] = deque()
         """The chunks of data that were read from the socket but not yet parsed.
 
@@ -49,7 +49,8 @@ class ClientConnection(SocketConnection):
         self._is_paused = self._is_stalled = False
         self._part = _PART
 
-    def limit(self, limits: Limits) -> None:
+    def apply_current_limits(self) -> None:
+        limits = self._settings.limits
         self._parser.max_control_line = limits.max_control_line
         self._parser.max_connect_line = limits.max_connect_line
         self._parser.max_payload = max_body_size(limits.max_payload)
@@ -95,8 +96,8 @@ class ClientConnection(SocketConnection):
         operations = self._parser.feed(data)
         if operations:
             host = self._host
-            if host.tracer is not None:
-                host.tracer.trace_incoming(self._log_prefix(), operations)
+            if self._settings.tracer is not None:
+                self._settings.tracer.trace_incoming(self._log_prefix(), operations)
             last = operations[-1]
             is_pipelined = len(operations) > 1 and isinstance(last, Message) and last.reply != b""
             self._part = _PART_OF_REQUESTS if is_pipelined else _PART

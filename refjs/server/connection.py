@@ -11,11 +11,11 @@ from refjs.core.engine.events import Event
 from refjs.core.types.log_line import Level
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, ConnId, Nanos
+from refjs.server.current_config import ConnectionSettings
 from refjs.server.layers.transport import Layer, Transport
 from refjs.server.listen import at
-from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
-from refjs.server.options import Limits
+from refjs.server.options import TlsConfig
 
 _MAPPED_IPV4: Final = "::ffff:"
 _CONGESTED_BYTES: Final = (3, 4)
@@ -28,12 +28,9 @@ _LOOK_SECONDS: Final = 0.1
 class Host(Protocol):
     """The server methods and attributes that a connection needs."""
 
-    limits: Limits
+    settings: ConnectionSettings
     log: Log
-    tracer: protocol_trace.Tracer | None
     stalled_clients: int
-    stalls: bool
-    """Whether the server throttles publishers when a subscriber has too much unsent data."""
     congested: bool
     """Whether a connection has such a large write backlog that publishers should be throttled."""
 
@@ -65,6 +62,7 @@ class SocketConnection(asyncio.Protocol):
 
     def __init__(self, host: Host) -> None:
         self._host = host
+        self._settings = host.settings
         self._conn = ConnId(0)
         self._name = ""
         self._layer: Layer | None = None
@@ -77,8 +75,8 @@ class SocketConnection(asyncio.Protocol):
         self._excess = 0
         """The size of the write buffer when it was last found to exceed ``max_pending``."""
 
-    def limit(self, limits: Limits) -> None:
-        """Apply new limits to the connection."""
+    def apply_current_limits(self) -> None:
+        """Give the current limits to the connection's parser, which is a part of the core."""
 
     # -- connection lifecycle --------------------------------------------------------------------------------------
 
@@ -134,6 +132,11 @@ class SocketConnection(asyncio.Protocol):
         if self._watch is None:
             self._start_write_deadline_timer()
 
+    def close_if_not_pinned(self, tls: TlsConfig | None) -> None:
+        """Close an accepted TLS connection if ``tls`` pins certificates, but not the peer's (CFG-RLD-010)."""
+        if tls is not None and tls.pinned_certs and self._layer and self._layer.has_unpinned_peer(tls.pinned_certs):
+            self.close("TLS Handshake Failure")
+
     def _mark_closing(self, reason: str) -> None:
         """Mark the connection as closing.
 
@@ -155,13 +158,13 @@ class SocketConnection(asyncio.Protocol):
         """Write data, buffering any bytes that the socket does not accept. Close slow consumers (PRO-LIV-002)."""
         if self._closing:
             return
-        if self._host.tracer is not None:
-            self._host.tracer.trace_outgoing(self._log_prefix(), data)
+        if self._settings.tracer is not None:
+            self._settings.tracer.trace_outgoing(self._log_prefix(), data)
         self._transport.write(data)
         self._written += len(data)
         waiting = self._transport.get_write_buffer_size()
         # Check for a slow consumer only if no write deadline timer is running or the write buffer is half full.
-        if waiting and (self._watch is None or waiting > self._host.limits.max_pending // 2):
+        if waiting and (self._watch is None or waiting > self._settings.limits.max_pending // 2):
             self._throttle_if_peer_is_slow(waiting)
 
     def pending(self) -> int:
@@ -169,11 +172,11 @@ class SocketConnection(asyncio.Protocol):
         return self._transport.get_write_buffer_size()
 
     def _throttle_if_peer_is_slow(self, waiting: int) -> None:
-        allowed = self._host.limits.max_pending
+        allowed = self._settings.limits.max_pending
         part, whole = _CONGESTED_BYTES
         if waiting > allowed and self._excess_watch is None:
             self._schedule_max_pending_check(0)
-        if waiting * whole > allowed * part and self._host.stalls:
+        if waiting * whole > allowed * part and self._settings.stalls:
             self._host.congested = True
         if self._watch is None:
             self._start_write_deadline_timer()
@@ -191,7 +194,7 @@ class SocketConnection(asyncio.Protocol):
     def _close_if_over_max_pending(self) -> None:
         """Close the connection if its backlog exceeds ``max_pending`` and has not shrunk since the last check."""
         self._excess_watch = None
-        waiting, allowed = self._transport.get_write_buffer_size(), self._host.limits.max_pending
+        waiting, allowed = self._transport.get_write_buffer_size(), self._settings.limits.max_pending
         if waiting <= allowed:
             return
         if self._excess and waiting >= self._excess:
@@ -202,14 +205,14 @@ class SocketConnection(asyncio.Protocol):
     def _start_write_deadline_timer(self) -> None:
         """Start a timer that checks whether the currently buffered data is sent within the write deadline."""
         self._mark = self._total_bytes_written()
-        seconds = self._host.limits.write_deadline / SECOND
+        seconds = self._settings.limits.write_deadline / SECOND
         self._watch = asyncio.get_running_loop().call_later(seconds, self._enforce_write_deadline)
 
     def _enforce_write_deadline(self) -> None:
         self._watch = None
         waiting = self._transport.get_write_buffer_size()
         if self._total_bytes_written() - waiting < self._mark:
-            deadline = format_duration(self._host.limits.write_deadline)
+            deadline = format_duration(self._settings.limits.write_deadline)
             chunks = -(-waiting // _CHUNK)
             detected = f"WriteDeadline of {deadline} exceeded with {chunks} chunks of {waiting} total bytes."
             self._close_slow_consumer("Write Deadline", detected)

@@ -40,13 +40,13 @@ from refjs.core.types.units import SECOND, ConnId, Nanos
 from refjs.core.wire.operations import Pong
 from refjs.server.client_connection import ClientConnection
 from refjs.server.connection import SocketConnection
-from refjs.server.log import protocol_trace
+from refjs.server.current_config import ConnectionSettings
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.descriptors import connection_capacity
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_thread import SyncThread
-from refjs.server.options import Limits
+from refjs.server.options import TlsConfig
 
 if TYPE_CHECKING:
     from refjs.core.broker.monitoring.pages import Answer
@@ -107,15 +107,14 @@ class EventLoop:
         log: Log,
         disk: FileDisk | None,
         on_failure: Callable[[Exception], None],
-        limits: Limits | None = None,
+        settings: ConnectionSettings,
     ) -> None:
         self.broker = broker
-        self.limits = limits if limits is not None else Limits()
+        self.settings = settings
         self.clock = clock
         self.log = log
         self.stalled_clients = 0
         self.congested = False
-        self.stalls = True
         self.reload: Callable[[], Awaitable[str]] = reject_reload_without_file
         """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self._reloads: set[asyncio.Task[None]] = set()
@@ -123,7 +122,6 @@ class EventLoop:
         """A callback that runs after the first connection is accepted."""
         self.left: Callable[[], None] = lambda: None
         """A callback that runs after the broker has cleaned up a closed connection."""
-        self.tracer = protocol_trace.Tracer(log) if log.tracing else None
         self.passwords = PasswordPool()
         self._syncs = SyncThread()
         self._disk = disk
@@ -150,14 +148,16 @@ class EventLoop:
         """The maximum size of a published message, in bytes."""
         return self.broker.max_payload
 
-    def set_limits_and_tracer(self, limits: Limits, *, stalls: bool, tracer: protocol_trace.Tracer | None) -> None:
-        """Apply ``limits`` to every connection and set the protocol tracer (None disables tracing)."""
-        before, self.limits = self.limits, limits
-        self.stalls = stalls
-        self.tracer = tracer
-        if limits != before:
-            for conversation in self._connections.values():
-                conversation.limit(limits)
+    def apply_current_limits(self) -> None:
+        """Give the current limits to the parser of every open connection."""
+        for conversation in self._connections.values():
+            conversation.apply_current_limits()
+
+    def close_clients_not_pinned(self, tls: TlsConfig | None) -> None:
+        """Close the TCP clients whose certificate is no longer in ``pinned_certs`` (CFG-RLD-010)."""
+        for conversation in list(self._connections.values()) if tls is not None and tls.pinned_certs else ():
+            if conversation.tag == "cid":
+                conversation.close_if_not_pinned(tls)
 
     def pending(self, conn: ConnId) -> int:
         """Return the number of bytes in a connection's write buffer."""

@@ -27,7 +27,7 @@ async def run_lame_duck_mode(node: EventLoop, announcement: Announcement) -> Non
     node.turn(Announced(announcement))
     if not node.connection_ids():
         return
-    await _sleep_nanos(node.limits.lame_duck_grace_period)
+    await _sleep_nanos(node.settings.limits.lame_duck_grace_period)
     node.log.write_info("Closing existing clients")
     await _close_connections_gradually(node)
 
@@ -36,7 +36,7 @@ async def _close_connections_gradually(node: EventLoop) -> None:
     """Close the connections in random order, spread over the lame duck duration and at most one second apart."""
     left = node.connection_ids()
     random.shuffle(left)
-    limits = node.limits
+    limits = node.settings.limits
     apart = min(SECOND, (limits.lame_duck_duration - limits.lame_duck_grace_period) // max(1, len(left)))
     for index, conn in enumerate(left):
         if node.close_connection_at_shutdown(conn) and index + 1 < len(left):

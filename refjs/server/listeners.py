@@ -8,15 +8,14 @@ lame duck mode or shuts down.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 from typing import Final, final
 
 from refjs.core.engine.announcement import Announcement, Endpoint
 from refjs.core.types.log_line import Level
+from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
 from refjs.server.handshake_rate import HandshakeRate, Rejected
 from refjs.server.layers import tls_layer
-from refjs.server.layers.listener_tls import load_tls_settings
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
@@ -41,10 +40,10 @@ _EVERYBODY_FIRST: Final = 'Clients that are not using "TLS Handshake First" opti
 class ClientListener:
     """The TCP listener for clients, with or without TLS."""
 
-    def __init__(self, options: ServerOptions, sockets: Sockets) -> None:
-        """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
-        self._options = options
-        self._tls = load_tls_settings(options.tls)
+    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
+        """Bind the socket. Raise ``StartError`` if binding fails."""
+        self._current = current
+        options = current.options
         self._rate = HandshakeRate()
         try:
             self._socket = sockets.get_listening_socket(options.host, options.port)
@@ -54,14 +53,19 @@ class ClientListener:
         self.port = bound_port(self._socket)
         self._server: asyncio.Server | None = None
 
+    @property
+    def _options(self) -> ServerOptions:
+        return self._current.options
+
     def advertised_endpoint(self) -> Endpoint:
         """Return the address and TLS requirements that INFO advertises (PRO-INF-002, PRO-AUT-012)."""
         host, port = self._options.host, self.port
         if self._options.client_advertise:
             host, port = split_address(self._options.client_advertise, self.port)
-        if self._tls is None:
+        tls = self._current.tls.clients
+        if tls is None:
             return Endpoint(host, port)
-        config, optional = self._tls.config, self._options.allow_non_tls
+        config, optional = tls.config, self._options.allow_non_tls
         verify = config.verify or config.verify_and_map
         return Endpoint(host, port, tls_required=not optional, tls_verify=verify, tls_available=optional)
 
@@ -71,29 +75,20 @@ class ClientListener:
         def accept() -> asyncio.Protocol:
             if not node.can_accept_connection():
                 return RejectedConnection(log)
-            client = node.create_client_protocol()
-            if self._tls is None:
+            client, tls = node.create_client_protocol(), self._current.tls.clients
+            if tls is None:
                 return client
-            if not self._rate.try_admit(self._tls.config.connection_rate_limit, log):
+            if not self._rate.try_admit(tls.config.connection_rate_limit, log):
                 return Rejected(client)
-            return tls_layer.TlsLayer(client, self._tls, self._tls_start_mode(self._tls.config))
+            return tls_layer.TlsLayer(client, tls, self._tls_start_mode(tls.config))
 
         self._server = await asyncio.get_running_loop().create_server(accept, sock=self._socket, backlog=BACKLOG)
         log.write_info(f"Listening for client connections on {at(self._options.host, self.port)}")
-        if self._tls is not None:
+        if (tls := self._current.tls.clients) is not None:
             needed = "available" if self._options.allow_non_tls else "required"
             log.write_info(f"TLS {needed} for client connections")
-            if self._tls.config.handshake_first and not self._tls.config.handshake_first_fallback:
+            if tls.config.handshake_first and not tls.config.handshake_first_fallback:
                 log.write(Level.WARN, _EVERYBODY_FIRST)
-
-    def reload_tls_settings(self, options: ServerOptions) -> None:
-        """Use the TLS settings of ``options`` for new connections.
-
-        If the new TLS settings are invalid, raise ``StartError`` and keep the current TLS settings.
-        """
-        tls = load_tls_settings(options.tls)
-        self._options = replace(self._options, tls=options.tls, allow_non_tls=options.allow_non_tls)
-        self._tls = tls
 
     def urls(self) -> list[str]:
         """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""
@@ -123,12 +118,12 @@ class ClientListener:
 class Listeners:
     """The TCP listener and the optional WebSocket listener for clients."""
 
-    def __init__(self, options: ServerOptions, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
         """Bind the sockets. Raise ``StartError`` if a socket cannot be bound."""
-        self.client = ClientListener(options, sockets)
-        wanted = options.websocket
+        self.client = ClientListener(current, sockets)
+        wanted = current.options.websocket
         try:
-            self.websocket = WebSocketListener(wanted, sockets) if wanted is not None and wanted.port else None
+            self.websocket = WebSocketListener(current, sockets) if wanted is not None and wanted.port else None
         except StartError:
             self.client.close()
             raise
@@ -143,12 +138,6 @@ class Listeners:
         if self.websocket is not None:
             await self.websocket.start_accepting(node, log)
         await self.client.start_accepting(node, log)
-
-    def reload(self, options: ServerOptions) -> None:
-        """Apply ``options`` to new connections. Raise ``StartError`` if the options are invalid."""
-        self.client.reload_tls_settings(options)
-        if self.websocket is not None and options.websocket is not None:
-            self.websocket.reload_config(options.websocket)
 
     def names(self) -> tuple[str, ...]:
         """Return the names that ``/healthz`` uses for the listeners."""

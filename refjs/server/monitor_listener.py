@@ -4,24 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from dataclasses import replace
-from typing import final
+from typing import Any, final
 
 from refjs.server import monitor_http
-from refjs.server.layers.tls import TlsConfigError, server_context
+from refjs.server.current_config import CurrentConfig
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port
 from refjs.server.log.logs import Log
 from refjs.server.monitor import Monitor
-from refjs.server.options import ServerOptions
+
+
+@final
+class _CurrentContext(ssl.SSLContext):
+    """Stands in for the current context, because an asyncio server keeps the one with which it was created."""
+
+    current: CurrentConfig
+
+    def wrap_bio(self, *arguments: Any, **named: Any) -> ssl.SSLObject:  # noqa: ANN401 - passed on unchanged
+        tls = self.current.tls.monitor
+        assert tls is not None, "a reload cannot remove the certificate of HTTPS monitoring"
+        return tls.context.wrap_bio(*arguments, **named)
 
 
 @final
 class MonitorListener:
     """An HTTP or HTTPS monitoring listener. If it cannot start, it raises ``StartError`` with nats-server's message."""
 
-    def __init__(self, options: ServerOptions) -> None:
-        monitor = options.monitor
-        self._options = options
+    def __init__(self, current: CurrentConfig) -> None:
+        options, monitor = current.options, current.options.monitor
+        self._current = current
         self._scheme = "https" if monitor.tls_port else "http"
         self._host, self._wanted = next(monitor.addresses(options.host))
         self._server: asyncio.Server | None = None
@@ -32,11 +42,10 @@ class MonitorListener:
         self, monitor: Monitor, log: Log, sockets: Sockets, mount: monitor_http.Mount | None
     ) -> None:
         """Start accepting monitoring connections."""
-        ports = self._options.monitor
+        ports = self._current.options.monitor
         if ports.port and ports.tls_port:
             both = f"can't specify both HTTP ({ports.port}) and HTTPs ({ports.tls_port}) ports"
             raise StartError(f"Can't start monitoring: {both}")
-        context = self._make_tls_context() if ports.tls_port else None
         try:
             listener = sockets.get_listening_socket(self._host, self._wanted)
         except ListenError as error:
@@ -48,17 +57,12 @@ class MonitorListener:
             await monitor_http.serve_connection(monitor.handle_monitoring_request, reader, writer, mount)
             self._writers.discard(writer)
 
+        context = None
+        if ports.tls_port:
+            context = _CurrentContext(ssl.PROTOCOL_TLS_SERVER)
+            context.current = self._current
         self._server = await asyncio.start_server(serve, sock=listener, ssl=context, backlog=BACKLOG)
         log.write_info(f"Starting {self._scheme} monitor on {at(self._host, self.port)}")
-
-    def _make_tls_context(self) -> ssl.SSLContext:
-        if self._options.tls is None:
-            raise StartError("Can't start monitoring: TLS cert and key required for HTTPS")
-        try:
-            # No client certificates.
-            return server_context(replace(self._options.tls, verify=False, verify_and_map=False))
-        except TlsConfigError as error:
-            raise StartError(f"Can't start monitoring: {error}") from error
 
     def urls(self) -> list[str]:
         """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""

@@ -119,14 +119,14 @@ def _accept_any_signature(_key: bytes, _message: bytes, _signature: bytes) -> bo
 
 
 def reload_claim_store(store: ClaimStore, options: ServerOptions, security: SecurityConfig, log: Log) -> None:
-    """Give a running server's JWT store the preloaded JWTs of a new configuration."""
+    """Give a running server's JWT store the settings and the preloaded JWTs of a new configuration."""
     _warn_of_operator_expiry(security, log)
     tokens = filter_trusted_preload(options.resolver, security, log)
     if isinstance(store, MemoryClaims):
         store.replace(tokens)
     elif isinstance(store, ClaimFiles):
         try:
-            store.store_preloaded_jwts(tokens)
+            store.configure(replace(options.resolver, preload=tokens))
         except OSError as error:
             log.write(Level.ERROR, f"Could not store a preloaded account: {error}")
 

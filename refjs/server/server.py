@@ -21,7 +21,7 @@ from refjs.core.account.config import SecurityConfig
 from refjs.core.account.external_services import ClaimStore, ExternalServices, Identity, MemoryClaims
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.announcement import Announcement
-from refjs.core.engine.events import Announced, LimitsChanged, SecurityChanged
+from refjs.core.engine.events import Announced, OptionsChanged, SecurityChanged
 from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
@@ -32,13 +32,13 @@ from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import ConnId, Nanos, ServerId
 from refjs.server import operators
 from refjs.server.conf.values import ConfigError
+from refjs.server.current_config import CurrentConfig, load_listener_tls
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
 from refjs.server.facts import config_for_monitoring
 from refjs.server.greeting import jetstream_startup_log_lines, startup_notices
 from refjs.server.links.leafnodes import LeafNodes
 from refjs.server.listen import Sockets, StartError, addresses
 from refjs.server.listeners import Listeners
-from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
 from refjs.server.machine import encryption
 from refjs.server.machine.capacity import measure_default_limits
@@ -46,7 +46,7 @@ from refjs.server.machine.clock import Clock
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.gauges import Gauges
 from refjs.server.machine.zones import KnownZones
-from refjs.server.options import VERSION, ClusterConfig, LeafConfig, ServerOptions
+from refjs.server.options import VERSION, ClusterConfig, ServerOptions
 from refjs.server.server_id import RandomIdentity
 from refjs.server.unreadable_metadata import retry_while_metadata_unreadable
 from refjs.server.websocket_listener import websocket_auth_config
@@ -116,7 +116,7 @@ class Server:
         self, options: ServerOptions, log: Log, sockets: Sockets | None = None, harness: Harness | None = None
     ) -> None:
         """Create a server that listens on ``sockets``. If no sockets are given, ``start`` opens new sockets."""
-        self.options = options
+        self._config = CurrentConfig(options, log)
         self._sockets = sockets
         self._harness = harness
         self.log = log
@@ -135,6 +135,8 @@ class Server:
         facts = config_for_monitoring(options, self._capacity, started=self._started, loaded=self._started)
         self._gauges = Gauges(facts, self._pending_bytes, self._stalled_client_count)
         self._node: EventLoop | None = None
+        self._given: BrokerOptions
+        """The options that the core was last given."""
         self._disk: FileDisk | None = None
         self._retired = False
         """Whether the server is in lame duck mode, in which it is no longer advertised to clients."""
@@ -158,17 +160,16 @@ class Server:
         security = self._set_up_security()
         if self.options.jetstream and self._harness is None:
             self._open_store()
-        self._listeners = Listeners(self.options, sockets)
-        self._leafnodes = LeafNodes(self.options.leafnodes or LeafConfig(), self.options, sockets)
+        self._config.replace(self.options, load_listener_tls(self.options))
+        self._listeners = Listeners(self._config, sockets)
+        self._leafnodes = LeafNodes(self._config, sockets)
         self._gauges.remotes = self._leafnodes.remote_monitoring_views
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
             self._routes = self._create_route_manager(self.options.cluster, sockets)
+        self._given = self._build_broker_options(self._listeners.advertised_endpoints(), security)
         machine, member = await retry_while_metadata_unreadable(
-            self._create_broker_and_cluster_node,
-            self._build_broker_options(self._listeners.advertised_endpoints(), security),
-            self._disk,
-            self.log,
+            self._create_broker_and_cluster_node, self._given, self._disk, self.log
         )
         self._node = EventLoop(
             machine,
@@ -176,12 +177,10 @@ class Server:
             log=self.log,
             disk=self._disk,
             on_failure=self._stop_with_fatal_error,
-            limits=self.options.limits,
+            settings=self._config.clients,
         )
         self._node.cluster, self._node.peers = member, self._routes
-        self._node.stalls = not self.options.no_fast_producer_stall
         self._node.reload, self._node.met = self._reread_config, self.met
-        self._node.tracer = self._create_tracer()
         self._update_monitor_info(loaded=self._started)
         self._gauges.closed_listeners = self._listeners.names()
         if self.options.monitor.port or self.options.monitor.tls_port:
@@ -193,6 +192,11 @@ class Server:
             await self._routes.wait_for_first_attempts()
         await self._listeners.open(self._node, self.log)
         self._gauges.closed_listeners = ()
+
+    @property
+    def options(self) -> ServerOptions:
+        """The current options."""
+        return self._config.options
 
     @property
     def listeners(self) -> Listeners:
@@ -222,11 +226,9 @@ class Server:
         try:
             security = self._build_security_config(options)
             lines = check_and_describe_changes(self.options, options)
+            listener_tls = load_listener_tls(options)
             if self._leafnodes is not None:
                 self._leafnodes.check(options)
-            if self._routes is not None and options.cluster is not None:
-                self._routes.check(options.cluster)
-            self.listeners.reload(options)
             self.log.configure(
                 options.log_file,
                 debug=options.debug,
@@ -236,42 +238,42 @@ class Server:
             )
         except (StartError, OSError) as error:
             raise ConfigError(str(error)) from error
-        before, self.options = self.options, options
+        before, node, announced = self.options, self._node, self._build_info_address_fields()
+        self._config.replace(options, listener_tls)
+        self._give_options_to_core(node, security, announced)
+        # The rest makes the open connections agree with the configuration.
+        if before.limits != options.limits:
+            node.apply_current_limits()
+        node.close_clients_not_pinned(options.tls)
         if self._leafnodes is not None:
-            self._leafnodes.reload_tls_and_remotes(options.leafnodes or LeafConfig(), self._node)
-            running = self.broker.options
-            running.leaf = replace(running.leaf, tls_verify=self._leafnodes.options_for_broker().tls_verify)
-        limits, node = options.limits, self._node
-        node.set_limits_and_tracer(limits, stalls=not options.no_fast_producer_stall, tracer=self._create_tracer())
-        node.turn(
-            LimitsChanged(
-                limits.max_payload,
-                limits.max_control_line,
-                limits.max_connections,
-                limits.ping_interval,
-                limits.ping_max,
-                self._capacity.jetstream_bounds(options.js),
-                options.new_reply_subjects,
-            )
-        )
-        if node.cluster is not None:
-            _set_placement_tags_and_rules(node.cluster, options)
-        if self._routes is not None and options.cluster is not None:
-            self._routes.reload(options.cluster, *self._advertised_addresses(options.cluster))
-        # In operator mode, every reload rereads the JWTs. With an auth callout, the server's tags also matter.
-        is_always_due = options.resolver.in_use or options.security.callout is not None
-        if is_always_due or before.security != options.security:
-            operators.reload_claim_store(self._outside.claims, options, security, self.log)
-            node.turn(SecurityChanged(security))
-        reported = (before.client_advertise, before.tls, before.allow_non_tls, before.websocket)
-        if reported != (options.client_advertise, options.tls, options.allow_non_tls, options.websocket):
-            node.turn(Announced(self._build_info_address_fields()))
+            self._leafnodes.reconcile_remotes(node)
+        if self._routes is not None:
+            self._routes.reconcile(*self._advertised_addresses(self._routes.config))
         self._update_monitor_info(loaded=self._clock.now())
         for line in lines:
             self.log.write_info(line)
         if before.jetstream != options.jetstream:
             self._enable_or_disable_jetstream(node)
         self.log.write_info(f"Reloaded server configuration ({options.config_digest})")
+
+    def _give_options_to_core(self, node: EventLoop, security: SecurityConfig, announced: Announcement) -> None:
+        """Build the core's options as a start does, and pass on what has changed since ``announced`` was current."""
+        old, options, announcement = self._given, self.options, self._build_info_address_fields()
+        self._given = new = self._build_broker_options(announcement, security)
+        # These three have their own events, because the core needs more than the new value.
+        node.turn(
+            OptionsChanged(
+                old, replace(new, security=old.security, announcement=old.announcement, jetstream=old.jetstream)
+            )
+        )
+        if node.cluster is not None:
+            _set_placement_tags_and_rules(node.cluster, options)
+        # In operator mode, every reload rereads the JWTs. With an auth callout, every reload checks the logins.
+        if options.resolver.in_use or security.callout is not None or old.security != security:
+            operators.reload_claim_store(self._outside.claims, options, security, self.log)
+            node.turn(SecurityChanged(security))
+        if (announced, old.leaf, old.cluster_name) != (announcement, new.leaf, new.cluster_name):
+            node.turn(Announced(announcement))
 
     async def enter_lame_duck_mode(self) -> None:
         """Enter lame duck mode, and return after all clients have disconnected (PRO-LIV-003)."""
@@ -337,12 +339,6 @@ class Server:
     async def _reread_config(self) -> str:
         return await self.reread()
 
-    def _create_tracer(self) -> protocol_trace.Tracer | None:
-        options = self.options
-        if not options.trace:
-            return None
-        return protocol_trace.Tracer(self.log, shown_max=options.max_traced_size, headers_only=options.trace_headers)
-
     def _update_monitor_info(self, loaded: Nanos) -> None:
         """Update the configuration and the bound ports that monitoring reports."""
         ports = {"leaf": self._leafnodes.port} if self._leafnodes is not None else {}
@@ -404,7 +400,7 @@ class Server:
             except StartError as error:
                 self.log.write(Level.ERROR, str(error))
                 # The next reload tries to enable JetStream again.
-                self.options = replace(self.options, jetstream=False)
+                self._config.replace(replace(self.options, jetstream=False), self._config.tls)
                 return
         node.enable_or_disable_jetstream(self._disk if self.options.jetstream else None, self._build_store_keyring())
         if not self.options.jetstream:
@@ -459,7 +455,7 @@ class Server:
             raise StartError(f"Can't start JetStream: JetStream cluster requires {needed}")
         urls, ws_urls = self._advertised_addresses(config)
         routes = Routes(
-            config,
+            self._config,
             Hello(
                 self.server_id,
                 self.name,
@@ -590,7 +586,7 @@ class Server:
         from refjs.server.monitor import Monitor
         from refjs.server.monitor_listener import MonitorListener
 
-        self._monitor = MonitorListener(self.options)
+        self._monitor = MonitorListener(self._config)
         monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
         await self._monitor.start_listening(
             monitor, self.log, sockets, None if self._harness is None else self._harness.mount

@@ -11,9 +11,9 @@ from refjs.core.account.connection_kind import ConnectionKind, Cookies
 from refjs.core.engine.announcement import Endpoint
 from refjs.core.types.log_line import Level
 from refjs.server.client_connection import ClientConnection
+from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers import tls_layer, websocket_layer
-from refjs.server.layers.listener_tls import load_tls_settings
 from refjs.server.layers.transport import Upper
 from refjs.server.links import leafnode_connection
 from refjs.server.listen import (
@@ -52,10 +52,10 @@ def websocket_auth_config(options: ServerOptions) -> SecurityConfig | None:
 class WebSocketListener:
     """The WebSocket listener. The constructor binds the socket, but does not accept connections yet."""
 
-    def __init__(self, config: WebSocketConfig, sockets: Sockets) -> None:
-        """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
-        self._config = config
-        self._tls = load_tls_settings(config.tls)
+    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
+        """Bind the socket. Raise ``StartError`` if binding fails."""
+        self._current = current
+        config = self._config
         try:
             self._socket = sockets.get_listening_socket(config.host, config.port)
         except ListenError as error:
@@ -65,11 +65,17 @@ class WebSocketListener:
         self._waiting: set[websocket_layer.WebSocketLayer] = set()
         """The connections that have not completed the WebSocket upgrade yet."""
 
+    @property
+    def _config(self) -> WebSocketConfig:
+        config = self._current.options.websocket
+        assert config is not None, "a reload cannot remove the websocket block"
+        return config
+
     def advertised_endpoint(self) -> Endpoint:
         """Return the address and TLS requirements that INFO advertises to WebSocket clients (PRO-AUT-012)."""
-        if self._tls is None:
+        config = self._config.tls
+        if config is None:
             return Endpoint(self._config.host, self.port)
-        config = self._tls.config
         verify = config.verify or config.verify_and_map
         return Endpoint(self._config.host, self.port, tls_required=True, tls_verify=verify, tls_available=True)
 
@@ -89,23 +95,13 @@ class WebSocketListener:
             if not node.can_accept_connection():
                 return RejectedConnection(log)
             layer = websocket_layer.WebSocketLayer(self._config, welcome, log, self._waiting, lambda: node.max_payload)
-            if self._tls is None:
-                return layer
-            return tls_layer.TlsLayer(layer, self._tls, tls_layer.TlsStart.FIRST, http=True)
+            tls = self._current.tls.websocket
+            return layer if tls is None else tls_layer.TlsLayer(layer, tls, tls_layer.TlsStart.FIRST, http=True)
 
         self._server = await asyncio.get_running_loop().create_server(accept, sock=self._socket, backlog=BACKLOG)
         log.write_info(f"Listening for websocket clients on {self._scheme}://{at(self._config.host, self.port)}")
-        if self._tls is None:
+        if self._config.tls is None:
             log.write(Level.WARN, _UNSAFE)
-
-    def reload_config(self, config: WebSocketConfig) -> None:
-        """Apply ``config`` to new WebSocket connections, without changing the listen address.
-
-        Raise ``StartError`` if the new configuration is invalid.
-        """
-        tls = load_tls_settings(config.tls)
-        self._config = replace(config, host=self._config.host, port=self._config.port)
-        self._tls = tls
 
     def urls(self) -> list[str]:
         """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""
@@ -128,4 +124,4 @@ class WebSocketListener:
 
     @property
     def _scheme(self) -> str:
-        return "ws" if self._tls is None else "wss"
+        return "ws" if self._config.tls is None else "wss"

@@ -7,8 +7,10 @@ import socket
 
 import pytest
 
+from refjs.server.current_config import CurrentConfig
 from refjs.server.listen import Sockets, StartError, split_address
 from refjs.server.listeners import Listeners
+from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions, WebSocketConfig
 from tests.support.serving import HOST, Serving
 
@@ -46,7 +48,7 @@ def test_listeners_accept_connections_on_their_reported_addresses(host: str) -> 
     """A listener is reachable at each local address that the ports file names, whatever its host."""
     if host == "::1" and not socket.has_dualstack_ipv6():
         pytest.skip("no IPv6 here")
-    listeners = Listeners(ServerOptions(host=host, port=-1, websocket=WebSocketConfig(host=host, port=-1)), Sockets())
+    listeners = _bind(ServerOptions(host=host, port=-1, websocket=WebSocketConfig(host=host, port=-1)))
     try:
         for urls in listeners.ports_file_urls().values():
             for url in urls:
@@ -63,7 +65,7 @@ def test_websocket_port_in_use_fails_startup() -> None:
     with socket.create_server((HOST, 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(StartError) as refused:
-            Listeners(ServerOptions(host=HOST, port=-1, websocket=WebSocketConfig(host=HOST, port=port)), Sockets())
+            _bind(ServerOptions(host=HOST, port=-1, websocket=WebSocketConfig(host=HOST, port=port)))
     where = f"listen tcp {HOST}:{port}"
     assert str(refused.value) == f"Unable to listen for websocket connections: {where}: bind: address already in use"
 
@@ -89,3 +91,7 @@ def test_shutdown_closes_all_listeners_and_connections(loop: str) -> None:
                 pass
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((HOST, port), 5)
+
+
+def _bind(options: ServerOptions) -> Listeners:
+    return Listeners(CurrentConfig(options, Log("")), Sockets())

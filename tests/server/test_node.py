@@ -28,6 +28,7 @@ from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.units import MILLISECOND, ConnId, Nanos
 from refjs.core.wire.operations import Ping, Publish, Violation
+from refjs.server.current_config import ConnectionSettings
 from refjs.server.event_loop import EventLoop
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
@@ -108,7 +109,14 @@ class Harness:
         self.failures: list[Exception] = []
         self.log_path = log_path
         self.log = Log(str(log_path), debug=True)
-        self.node = EventLoop(broker, clock=Clock(), log=self.log, disk=disk, on_failure=self.failures.append)
+        self.node = EventLoop(
+            broker,
+            clock=Clock(),
+            log=self.log,
+            disk=disk,
+            on_failure=self.failures.append,
+            settings=ConnectionSettings(),
+        )
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_connection("127.0.0.1", self.port)
@@ -230,7 +238,7 @@ def test_slow_consumer_is_closed_at_the_write_deadline(tmp_path: Path) -> None:
     """A connection that reads none of its pending data within the write deadline is closed as a slow consumer."""
 
     async def scenario(harness: Harness) -> None:
-        harness.node.limits = Limits(write_deadline=50 * MILLISECOND)
+        harness.node.settings.limits = Limits(write_deadline=50 * MILLISECOND)
         _, writer = await harness.connect()
         writer.write(b"PUB splash 0\r\n\r\n")
         await harness.broker.until(lambda: isinstance(harness.broker.events[-1], ConnectionClosed))

@@ -20,13 +20,14 @@ from refjs.core.cluster.options import ClusterOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import ServerId
+from refjs.server.current_config import CurrentConfig, ListenerTls
 from refjs.server.event_loop import EventLoop
 from refjs.server.links.route_connection import AcceptedRoute
 from refjs.server.links.routes import Routes
 from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
-from refjs.server.options import ClusterConfig
+from refjs.server.options import ClusterConfig, ServerOptions
 
 CONFIG = ClusterConfig("C", "127.0.0.1", -1)
 
@@ -68,13 +69,14 @@ def _fail(error: Exception) -> None:
 
 
 @asynccontextmanager
-async def _open(log: Log, config: ClusterConfig) -> AsyncIterator[Routes]:
+async def _open(log: Log, config: ClusterConfig, current: CurrentConfig | None = None) -> AsyncIterator[Routes]:
     """Yield the routes of a server that has no peers yet."""
     me, clock = ServerId("a"), Clock()
     options = BrokerOptions(server_name="a", server_id="IDA", jetstream=False)
     member = cluster.Node(options, ClusterOptions(me, [me], joins=True), disk=MemoryDisk(), now=clock.now(), seed=1)
-    node = EventLoop(member, clock=clock, log=log, disk=None, on_failure=_fail)
-    routes = Routes(config, Hello("IDA", "a", "C"), Sockets())
+    current = current or CurrentConfig(ServerOptions(cluster=config), log)
+    node = EventLoop(member, clock=clock, log=log, disk=None, on_failure=_fail, settings=current.clients)
+    routes = Routes(current, Hello("IDA", "a", "C"), Sockets())
     node.cluster, node.peers = member, routes
     await routes.open(node)
     yield routes
@@ -131,12 +133,14 @@ def test_reloaded_route_password_applies_to_existing_routes(tmp_path: Path) -> N
     """After a reload, a route with a password that is now wrong is closed, and one with the new password stays."""
 
     async def scenario() -> None:
-        async with _open(log, CONFIG) as routes:
+        current = CurrentConfig(ServerOptions(cluster=CONFIG), log)
+        async with _open(log, CONFIG, current) as routes:
             wires = [
                 _come(routes, Hello(f"ID{name}", name, "C", user="u", password=name, route=f"h:{position}"))
                 for position, name in enumerate("bc", 1)
             ]
-            routes.reload(replace(CONFIG, name="D", user="u", password="c"), ("h:4",), ())
+            current.replace(ServerOptions(cluster=replace(CONFIG, name="D", user="u", password="c")), ListenerTls())
+            routes.reconcile(("h:4",), ())
             assert [b"Authorization Violation" in wire.written for wire in wires] == [True, False]
             hello = routes.hello()
             assert (hello.cluster, hello.auth_required, hello.connect_urls) == ("D", True, ("h:4",))

@@ -8,7 +8,7 @@ resulting work, and combines each connection's output into a single write.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import TYPE_CHECKING, Final, assert_never, final
 
 from refjs.core.account.account import Account
@@ -46,6 +46,7 @@ from refjs.core.engine.events import (
     LeafOpened,
     LeafReceived,
     LimitsChanged,
+    OptionsChanged,
     PasswordChecked,
     RareEvent,
     Received,
@@ -232,7 +233,7 @@ class Broker:
             case DiskFailed():
                 if self.jetstream is not None and not self.jetstream.ended:
                     self._disable_jetstream_on_error(DiskError(event.reason))
-            case SecurityChanged() | LimitsChanged() | JetStreamSwitched():
+            case SecurityChanged() | LimitsChanged() | OptionsChanged() | JetStreamSwitched():
                 self._apply_config_change(event)
             case Reloaded() | Stopping():
                 self._handle_reload_or_shutdown(event)
@@ -265,13 +266,15 @@ class Broker:
         self.clients.decide(conn, verdict)
         self.leafnodes.decide(conn, verdict)
 
-    def _apply_config_change(self, event: SecurityChanged | LimitsChanged | JetStreamSwitched) -> None:
+    def _apply_config_change(self, event: SecurityChanged | LimitsChanged | OptionsChanged | JetStreamSwitched) -> None:
         """Apply a configuration change."""
         match event:
             case SecurityChanged():
                 self._apply_security_config(event.security)
             case LimitsChanged():
                 self._apply_server_limits(event)
+            case OptionsChanged():
+                self._apply_options(event.old, event.new)
             case JetStreamSwitched():
                 self._toggle_jetstream(event)
             case _:
@@ -296,23 +299,31 @@ class Broker:
             self.engine.log(Level.ERROR, f"Failed to reload server configuration: {text}")
 
     def _apply_server_limits(self, limits: LimitsChanged) -> None:
-        options = self.options
-        concerns_clients = (options.max_payload, options.max_connections) != (
-            limits.max_payload,
-            limits.max_connections,
+        old, is_new = self.options, limits.new_reply_subjects
+        new = replace(
+            old,
+            max_payload=limits.max_payload,
+            max_control_line=limits.max_control_line,
+            max_connections=limits.max_connections,
+            ping_interval=limits.ping_interval,
+            ping_max=limits.ping_max,
+            bounds=limits.bounds,
+            new_reply_subjects=old.new_reply_subjects if is_new is None else is_new,
         )
-        options.max_payload = limits.max_payload
-        options.max_control_line = limits.max_control_line
-        options.max_connections = limits.max_connections
-        options.ping_interval = limits.ping_interval
-        options.ping_max = limits.ping_max
-        options.bounds = limits.bounds
+        self._apply_options(old, new)
+
+    def _apply_options(self, old: BrokerOptions, new: BrokerOptions) -> None:
+        """Update the options that all services share, and then the connections and consumers that they concern."""
+        pairs = [(each.name, getattr(old, each.name), getattr(new, each.name)) for each in fields(new)]
+        changed = [name for name, was, now in pairs if was is not now and was != now]
+        for name in changed:
+            setattr(self.options, name, getattr(new, name))
+        self.engine.profile = self.options.profile
         if self.jetstream is not None:
-            self.jetstream.set_server_limits(limits.bounds)
-        if concerns_clients:
+            self.jetstream.set_server_limits(self.options.bounds)
+        if "max_payload" in changed or "max_connections" in changed:
             self.clients.enforce_reloaded_limits()
-        if limits.new_reply_subjects is not None and limits.new_reply_subjects != options.new_reply_subjects:
-            options.new_reply_subjects = limits.new_reply_subjects
+        if "new_reply_subjects" in changed:
             for streams in self.jetstream.streams.values() if self.jetstream is not None else ():
                 for consumer in [each for host in streams.hosts.values() for each in host.consumers.values()]:
                     consumer.update_ack_subject_format()

@@ -12,6 +12,7 @@ from refjs.core.account.config import SecurityConfig
 from refjs.core.account.connection_kind import ConnectionKind, Cookies, TlsState
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.leaf_options import LeafRemoteOptions
+from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.storage.cipher import Keyring
@@ -103,6 +104,15 @@ class LimitsChanged:
     bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
     new_reply_subjects: bool | None = None
     """The new value of ``BrokerOptions.new_reply_subjects``, or None to keep the current value."""
+
+
+@final
+@dataclass(slots=True)
+class OptionsChanged:
+    """The configuration was reloaded. The broker takes every option in which ``new`` differs from ``old``."""
+
+    old: BrokerOptions
+    new: BrokerOptions
 
 
 @final
@@ -210,6 +220,7 @@ RareEvent: TypeAlias = (
     | Announced
     | SecurityChanged
     | LimitsChanged
+    | OptionsChanged
     | JetStreamSwitched
     | DiskFailed
     | Stopping

@@ -87,16 +87,7 @@ def set_up_process_and_run(options: ServerOptions, main: Callable[[Log], Corouti
     profiler or tracer is active.
     """
     try:
-        log = Log(
-            options.log_file,
-            debug=options.debug,
-            trace=options.trace,
-            with_time=options.log_time,
-            utc=options.log_time_utc,
-            size_max=options.log_size_limit,
-            files_max=options.log_max_num,
-            as_json=options.log_json,
-        )
+        log = open_log(options)
     except OSError as error:
         sys.stderr.write(f"error opening file: {_format_go_style_open_error(options.log_file, error)}\n")
         return CANNOT_START
@@ -106,6 +97,20 @@ def set_up_process_and_run(options: ServerOptions, main: Callable[[Log], Corouti
     gc.enable()
     sys.setswitchinterval(_SWITCH_SECONDS)
     return run_loop(_run_and_exit(main(log)))
+
+
+def open_log(options: ServerOptions) -> Log:
+    """Return the log that ``options`` describe. Raise ``OSError`` if its file cannot be opened."""
+    return Log(
+        options.log_file,
+        debug=options.debug,
+        trace=options.trace,
+        with_time=options.log_time,
+        utc=options.log_time_utc,
+        size_max=options.log_size_limit,
+        files_max=options.log_max_num,
+        as_json=options.log_json,
+    )
 
 
 async def _run_and_exit(main: Coroutine[None, None, int]) -> int:
@@ -128,7 +133,7 @@ async def run_server(server: Server, flags: Values, started: Callable[[], None] 
     log = server.log
     server.met = partial(_tune_memory_on_first_client, server)
     try:
-        _write_pid_file(server.options)
+        write_pid_file(server.options)
         await server.start()
         started()
     except StartError as error:
@@ -136,7 +141,7 @@ async def run_server(server: Server, flags: Values, started: Callable[[], None] 
         await server.close()
         return CANNOT_START
     ended = _install_signal_handlers(server, flags)
-    _write_ports_file(server)
+    write_ports_file(server)
     log.write_info("Server is ready")
     try:
         await asyncio.wait((ended, server.failure), return_when=asyncio.FIRST_COMPLETED)
@@ -185,7 +190,7 @@ def _install_signal_handlers(server: Server, flags: Values) -> asyncio.Future[in
     Return a future that receives the exit code when a signal requests a shutdown.
     """
     loop = asyncio.get_running_loop()
-    server.reread = partial(_reload_config, server, flags, asyncio.Lock())
+    server.reread = partial(reload_config, server, flags, asyncio.Lock())
     signals = _Signals(server, loop)
     for number in _TRAPPED:
         loop.add_signal_handler(number, signals.handle_signal, number)
@@ -246,7 +251,7 @@ def _reopen_log(log: Log) -> None:
     log.write_info("File log re-opened" if reopened else "File log re-open ignored, not a file logger")
 
 
-async def _reload_config(server: Server, flags: Values, lock: asyncio.Lock) -> str:
+async def reload_config(server: Server, flags: Values, lock: asyncio.Lock) -> str:
     """Reload the configuration file. Return an error message, or an empty string on success.
 
     If the new configuration is invalid or needs a restart, the server logs the error and keeps the old configuration.
@@ -279,13 +284,14 @@ def _apply_reloaded_options(server: Server, options: ServerOptions) -> None:
     before = server.options
     server.reload(options)
     if options.pid_file != before.pid_file:
-        _write_pid_file(options)
+        write_pid_file(options)
     if options.ports_file_dir != before.ports_file_dir:
         _remove_ports_file(before)
-        _write_ports_file(server)
+        write_ports_file(server)
 
 
-def _write_pid_file(options: ServerOptions) -> None:
+def write_pid_file(options: ServerOptions) -> None:
+    """Write the process ID to the configured file, if any. Raise ``StartError`` if that fails."""
     if not options.pid_file:
         return
     try:
@@ -305,7 +311,7 @@ def _remove_ports_file(options: ServerOptions) -> None:
         _ports_file_path(options).unlink(missing_ok=True)
 
 
-def _write_ports_file(server: Server) -> None:
+def write_ports_file(server: Server) -> None:
     """Write the file that lists the server's listening ports.
 
     The ports file is written atomically, because test harnesses read the file as soon as it exists.

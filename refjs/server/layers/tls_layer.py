@@ -15,6 +15,7 @@ from collections.abc import Callable
 from enum import Enum, unique
 from typing import Final, final
 
+from refjs.core.account.connection_kind import TlsState
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND
 from refjs.server.layers import certificates, tls
@@ -217,6 +218,10 @@ class TlsLayer(Layer):
         else:
             self._fail_handshake(_NO_HANDSHAKE, Level.DEBUG)
 
+    def has_unpinned_peer(self, pins: frozenset[str]) -> bool:
+        """Return whether the handshake is complete, and the peer's public key is not among ``pins``."""
+        return self._state is _State.SECURED and _find_pin(tls.describe(self._session)) not in pins
+
     def _finish_handshake(self) -> None:
         self._cancel_timer()
         try:
@@ -226,7 +231,7 @@ class TlsLayer(Layer):
             return
         pins = self._settings.config.pinned_certs
         if pins:
-            pin = certificates.key_pin(state.certificates[0]) if state.certificates else ""
+            pin = _find_pin(state)
             if pin not in pins:
                 self._write_pending_output()
                 self._upper.log(Level.DEBUG, f"Failed pinned cert test for key id: {pin}")
@@ -270,3 +275,7 @@ class TlsLayer(Layer):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+
+
+def _find_pin(state: TlsState) -> str:
+    return certificates.key_pin(state.certificates[0]) if state.certificates else ""

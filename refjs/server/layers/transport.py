@@ -97,6 +97,10 @@ class Layer(asyncio.Protocol):
     def prepare_close(self, reason: str) -> None:
         """Prepare to close the connection, for example by sending a WebSocket close frame with ``reason``."""
 
+    def has_unpinned_peer(self, pins: frozenset[str]) -> bool:
+        """Return whether this layer has authenticated a peer whose public key is not among ``pins``."""
+        return False
+
     def get_write_buffer_size(self) -> int:
         """Return the number of bytes in the write buffer."""
         return self.lower.get_write_buffer_size()

@@ -25,6 +25,9 @@ class LeafConnection(SocketConnection):
         self.tag = "lid_ws" if kind is ConnectionKind.LEAF_WEBSOCKET else "lid"
         self._parser = LeafParser(host.max_payload)
 
+    def apply_current_limits(self) -> None:
+        self._parser.max_payload = self._host.max_payload
+
     def greet(self, tls: TlsState | None) -> None:
         self._host.turn(LeafOpened(self._conn, *self._peer, self._kind, tls))
 
@@ -35,8 +38,8 @@ class LeafConnection(SocketConnection):
         """Parse data from a leaf node, and pass all operations in the data to the broker as a single event."""
         operations = self._parser.feed(data) if not self._closing else []
         if operations:
-            if self._host.tracer is not None:
-                self._host.tracer.trace_leaf_incoming(self._name, operations)
+            if self._settings.tracer is not None:
+                self._settings.tracer.trace_leaf_incoming(self._name, operations)
             self._host.turn(LeafReceived(self._conn, operations))
 
 
@@ -63,6 +66,9 @@ class HubConnection(SocketConnection):
         self._joined = False
         self._early: list[LeafOperation] = []
 
+    def apply_current_limits(self) -> None:
+        self._parser.max_payload = self._host.max_payload
+
     def greet(self, tls: TlsState | None) -> None:
         """Do nothing, because a leaf node must wait for the hub's INFO before it sends anything."""
 
@@ -84,8 +90,8 @@ class HubConnection(SocketConnection):
         operations = self._parser.feed(data) if not self._closing else []
         if not operations:
             return
-        if self._host.tracer is not None:
-            self._host.tracer.trace_leaf_incoming(self._name, operations)
+        if self._settings.tracer is not None:
+            self._settings.tracer.trace_leaf_incoming(self._name, operations)
         if self._joined:
             if data.find(b"INFO ") >= 0:  # Searching the raw bytes for INFO is faster than checking each operation.
                 self._learn_hub_urls_from_info(operations)

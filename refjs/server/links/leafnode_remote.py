@@ -7,6 +7,7 @@ import base64
 import os
 import random
 import re
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -166,8 +167,10 @@ def _port_or_default(url: Url) -> int:
 class HubRemote:
     """A configured leaf node remote, which keeps reconnecting to its hub while the server runs."""
 
-    def __init__(self, remote: LeafRemote, reconnect: Nanos, node: EventLoop) -> None:
-        self._remote = remote
+    def __init__(self, read_config: Callable[[], LeafRemote], reconnect: Nanos, node: EventLoop) -> None:
+        """``read_config`` returns the remote's current settings, and is not called after ``stop``."""
+        self._read_config = read_config
+        remote = read_config()
         self._reconnect = reconnect
         self._node = node
         self._urls = Urls(remote)
@@ -176,13 +179,13 @@ class HubRemote:
         self._connection: HubConnection | None = None
         self._task: asyncio.Task[None] | None = None
 
+    @property
+    def _remote(self) -> LeafRemote:
+        return self._read_config()
+
     def start(self) -> None:
         """Start connecting to the hub."""
         self._task = asyncio.create_task(self._reconnect_forever())
-
-    def reload(self, remote: LeafRemote) -> None:
-        """Use the TLS settings of ``remote`` for the next connection."""
-        self._remote = remote
 
     def stop_reconnecting(self) -> None:
         """Stop reconnecting to the hub, but keep the current connection open."""

@@ -9,14 +9,15 @@ from refjs.core.account.config import GLOBAL, AccountConfig, SecurityConfig, Use
 from refjs.core.engine.cluster_state import RemoteView
 from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.types.log_line import Level
+from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
-from refjs.server.layers import tls, tls_layer
+from refjs.server.layers import tls_layer
 from refjs.server.links import leafnode_connection, leafnode_remote
 from refjs.server.links.leafnode_reload import RemoteKey, remote_key
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port, split_address
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.options import LeafConfig, LeafUser, ServerOptions
+from refjs.server.options import LeafConfig, LeafRemote, LeafUser, ServerOptions
 
 _LOCAL: Final = ("127.", "[::1]")
 UNCOMPRESSED: Final = ("", "off", "disabled", "accept")
@@ -31,15 +32,15 @@ class LeafNodes:
     ``start_accepting_and_dialing`` starts accepting connections after the broker has been created.
     """
 
-    def __init__(self, config: LeafConfig, server: ServerOptions, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails or the configuration is invalid."""
-        self._config = config
-        self._tls = _load_tls_settings(config)
+        self._current = current
+        config = self._config
         self.port = 0
         self._socket = None
         self._server: asyncio.Server | None = None
         self._running: dict[RemoteKey, leafnode_remote.HubRemote] = {}
-        self.check(server)
+        self.check(current.options)
         if config.port:
             try:
                 self._socket = sockets.get_listening_socket(config.host, config.port)
@@ -47,9 +48,12 @@ class LeafNodes:
                 raise StartError(f"Error listening on leafnode port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
 
+    @property
+    def _config(self) -> LeafConfig:
+        return self._current.options.leafnodes or LeafConfig()
+
     def check(self, server: ServerOptions) -> None:
-        """Raise ``StartError`` if the TLS settings are invalid, or a remote has a bad URL or an unknown account."""
-        _load_tls_settings(server.leafnodes or LeafConfig())
+        """Raise ``StartError`` if a remote has a bad URL or an unknown account."""
         names = {GLOBAL, *(account.name for account in server.security.accounts)}
         for remote in (server.leafnodes or LeafConfig()).remotes:
             leafnode_remote.Urls(remote)
@@ -93,7 +97,7 @@ class LeafNodes:
                 if not node.can_accept_connection():
                     return RejectedConnection(log)
                 conversation = leafnode_connection.LeafConnection(node)
-                tls = self._tls
+                tls = self._current.tls.leafnodes
                 if tls is None:
                     return conversation
                 start = tls_layer.TlsStart.FIRST if tls.config.handshake_first else tls_layer.TlsStart.AFTER_GREETING
@@ -102,23 +106,23 @@ class LeafNodes:
             loop = asyncio.get_running_loop()
             self._server = await loop.create_server(accept, sock=self._socket, backlog=BACKLOG)
             log.write_info(f"Listening for leafnode connections on {at(self._config.host, self.port)}")
-        self._reconcile_remotes(node)
+        self.reconcile_remotes(node)
 
-    def reload_tls_and_remotes(self, config: LeafConfig, node: EventLoop) -> None:
-        """Load the certificates again, and start or stop connecting to changed remotes (CFG-RLD-004)."""
-        self._config, self._tls = config, _load_tls_settings(config)
-        self._reconcile_remotes(node)
-
-    def _reconcile_remotes(self, node: EventLoop) -> None:
-        wanted = {remote_key(remote): remote for remote in self._config.remotes if not remote.disabled}
+    def reconcile_remotes(self, node: EventLoop) -> None:
+        """Start or stop connecting to hubs, so that exactly the configured remotes are running (CFG-RLD-004)."""
+        wanted = self._enabled_remotes()
         for key in [key for key in self._running if key not in wanted]:
             self._running.pop(key).stop()
-        for key, remote in wanted.items():
-            if key not in self._running:
-                self._running[key] = leafnode_remote.HubRemote(remote, self._config.reconnect, node)
-                self._running[key].start()
-            else:
-                self._running[key].reload(remote)
+        running = self._running
+        self._running = {key: running.get(key) or self._start_remote(key, node) for key in wanted}
+
+    def _enabled_remotes(self) -> dict[RemoteKey, LeafRemote]:
+        return {remote_key(remote): remote for remote in self._config.remotes if not remote.disabled}
+
+    def _start_remote(self, key: RemoteKey, node: EventLoop) -> leafnode_remote.HubRemote:
+        remote = leafnode_remote.HubRemote(lambda: self._enabled_remotes()[key], self._config.reconnect, node)
+        remote.start()
+        return remote
 
     def remote_monitoring_views(self) -> list[RemoteView]:
         """Return the monitoring data for the leaf node remotes."""
@@ -132,13 +136,6 @@ class LeafNodes:
             self._server.close()
         elif self._socket is not None:
             self._socket.close()
-
-
-def _load_tls_settings(config: LeafConfig) -> tls.TlsSettings | None:
-    try:
-        return tls.TlsSettings(config.tls) if config.tls is not None and config.port else None
-    except tls.TlsConfigError as error:
-        raise StartError(str(error)) from error
 
 
 def _build_listener_auth_config(config: LeafConfig) -> SecurityConfig | None:

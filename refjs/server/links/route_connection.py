@@ -221,7 +221,7 @@ class RouteConnection(SocketConnection):
         Routes are exempt from ``max_pending`` because a peer cannot get dropped messages from any other source.
         """
         part, whole = _CONGESTED_BYTES
-        if waiting * whole > self._host.limits.max_pending * part:
+        if waiting * whole > self._settings.limits.max_pending * part:
             self._host.congested = True
         if self._watch is None:
             self._start_write_deadline_timer()

@@ -35,6 +35,10 @@ _OR_FOR_CLIENTS: Final = "; check that this is not a client port"
 class RouteKeeper(RouteCluster, Protocol):
     """The methods of ``Routes`` that a ``RouteRemote`` needs to maintain an outbound route."""
 
+    @property
+    def config(self) -> ClusterConfig:
+        """The current cluster settings."""
+
     def has_route_to(self, server_id: str) -> bool:
         """Return whether a route to the given server already exists."""
 
@@ -65,11 +69,10 @@ class RouteRemote:
     After the first handshake, ``theirs`` identifies the server that listens at the address.
     """
 
-    def __init__(self, url: Url, config: ClusterConfig, keeper: RouteKeeper, *, configured: bool) -> None:
+    def __init__(self, url: Url, keeper: RouteKeeper, *, configured: bool) -> None:
         self.url = url
         self.configured = configured
         self.theirs: Hello | None = None
-        self.config = config
         self._keeper = keeper
         self._attempts = 0
         self._task: asyncio.Task[None] | None = None
@@ -102,14 +105,16 @@ class RouteRemote:
             is_needed = self._keeper.has_no_routes() if leads_back else not self._keeper.has_route_to(peer)
             if is_needed:
                 await self._connect_and_run_route()
-            wait = _APART << min(self._attempts, 5) if self.config.connect_backoff else _APART
+            wait = _APART << min(self._attempts, 5) if self._keeper.config.connect_backoff else _APART
             seconds = min(wait, _APART_MAX) / SECOND
             await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
     async def _connect_and_run_route(self) -> None:
         """Make one connection attempt, and return when the attempt fails or the connection closes."""
         self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {host_port_of(self.url)}")
-        names = candidate_tls_server_names(self.url.host, [parse_route_url(text).host for text in self.config.routes])
+        names = candidate_tls_server_names(
+            self.url.host, [parse_route_url(text).host for text in self._keeper.config.routes]
+        )
         try:
             await try_each_tls_name(names, self._run_route_until_closed)
         except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
@@ -149,10 +154,10 @@ class RouteRemote:
         if self._keeper.has_route_to(theirs.server_id):
             return False
         if theirs.tls_required:
-            config = self.config.tls or TlsConfig()
+            config = self._keeper.config.tls or TlsConfig()
             await asyncio.wait_for(layer.perform_handshake(client_context(config), tls_name), config.timeout / SECOND)
         user, password = self.url.user, self.url.password or ""
-        mine = (user, password) if user else (self.config.user, self.config.password)
+        mine = (user, password) if user else (self._keeper.config.user, self._keeper.config.password)
         route.answer(replace(ours, user=mine[0], password=mine[1]), theirs)
         try:
             refused = await asyncio.wait_for(route.welcome, _GREETING_SECONDS)
@@ -182,4 +187,4 @@ class RouteRemote:
             Level.ERROR if often else Level.DEBUG,
             f"{text}: {describe_dial_failure(self.url.host, host_port_of(self.url), error)}",
         )
-        self.given_up = not self.configured and self._attempts > self.config.connect_retries
+        self.given_up = not self.configured and self._attempts > self._keeper.config.connect_retries

@@ -24,9 +24,8 @@ from refjs.core.engine.events import Effect, Event
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.server.connection import SocketConnection
+from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
-from refjs.server.layers.listener_tls import load_tls_settings
-from refjs.server.layers.tls import TlsSettings
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
 from refjs.server.links.leafnodes import UNCOMPRESSED
 from refjs.server.links.route_connection import DUPLICATE, AcceptedRoute, DialedRoute, RouteConnection
@@ -41,9 +40,8 @@ from refjs.server.listen import (
     bound_port,
     split_address,
 )
-from refjs.server.log.protocol_trace import Tracer
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.options import ClusterConfig, Limits
+from refjs.server.options import ClusterConfig
 
 _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2
@@ -61,11 +59,6 @@ class Decide(Protocol):
 
     def __call__(self, *, matches: bool) -> None:
         """Accept or reject the peer, depending on whether its credentials match."""
-
-
-def _load_inbound_tls_settings(config: ClusterConfig) -> TlsSettings | None:
-    """Return the TLS settings for inbound routes. Raise ``StartError`` if the TLS configuration is invalid."""
-    return load_tls_settings(replace(config.tls, verify=True) if config.tls is not None else None)
 
 
 def _add_auth_and_tls_to_hello(hello: Hello, config: ClusterConfig) -> Hello:
@@ -90,10 +83,10 @@ class Routes:
     starts accepting connections after the broker has been created.
     """
 
-    def __init__(self, config: ClusterConfig, hello: Hello, sockets: Sockets) -> None:
-        """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
-        self._config = config
-        self._tls = _load_inbound_tls_settings(config)
+    def __init__(self, current: CurrentConfig, hello: Hello, sockets: Sockets) -> None:
+        """Bind the socket. Raise ``StartError`` if binding fails."""
+        self._current = current
+        config = self.config
         self._socket = None
         self.port = 0
         if config.port:
@@ -116,36 +109,40 @@ class Routes:
         self._agreed = False
         """Whether this server has already started to bootstrap a JetStream cluster with its peers."""
         self._announced = Endpoints()
-        self.limits = Limits()
-        self.tracer: Tracer | None = None
+        self.settings = current.routes
         self.stalled_clients = 0
-        self.stalls = True
         self.announce: Callable[[Endpoints], None] = lambda _: None
         """A callback that runs whenever the cluster name or the advertised URLs change."""
+
+    @property
+    def config(self) -> ClusterConfig:
+        """The current cluster settings."""
+        config = self._current.options.cluster
+        assert config is not None, "a reload cannot remove the cluster block"
+        return config
 
     def _advertised_address(self) -> str:
         if not self.port:
             return ""
-        host, port = self._config.host, self.port
-        if self._config.advertise:
-            return at(*split_address(self._config.advertise, port))
+        host, port = self.config.host, self.port
+        if self.config.advertise:
+            return at(*split_address(self.config.advertise, port))
         return advertised_addresses(host, port)[0]
 
     async def open(self, node: EventLoop) -> None:
         """Start accepting routes and dialing the configured routes."""
         self._node = node
         self.log = node.log
-        self.limits = self._route_limits()
         self.log.write_info(f"Cluster name is {self._hello.cluster}")
         if self._hello.dynamic:
             self.log.write(Level.WARN, "Cluster name was dynamically generated, consider setting one")
-        if self._config.compression not in UNCOMPRESSED:
-            text = f'compression "{self._config.compression}" is not supported by refjs, routes are not compressed'
+        if self.config.compression not in UNCOMPRESSED:
+            text = f'compression "{self.config.compression}" is not supported by refjs, routes are not compressed'
             self.log.write(Level.WARN, f"cluster: {text}")
         if self._socket is not None:
             loop = asyncio.get_running_loop()
             self._server = await loop.create_server(self._accept_connection, sock=self._socket, backlog=BACKLOG)
-            self.log.write_info(f"Listening for route connections on {at(self._config.host, self.port)}")
+            self.log.write_info(f"Listening for route connections on {at(self.config.host, self.port)}")
         self._dial_configured_routes()
         self._ping_peers_and_close_stale()
         self._bootstrap_and_notify_peers()
@@ -158,67 +155,55 @@ class Routes:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._all_tried.wait(), _FIRST_ATTEMPTS_SECONDS)
 
-    def check(self, config: ClusterConfig) -> None:
-        """Raise ``StartError`` if ``config`` has invalid TLS settings. Call ``check`` before ``reload``."""
-        _load_inbound_tls_settings(config)
-
-    def reload(self, config: ClusterConfig, urls: tuple[str, ...], ws_urls: tuple[str, ...]) -> None:
-        """Apply a new cluster configuration, which ``check`` must already have validated.
+    def reconcile(self, urls: tuple[str, ...], ws_urls: tuple[str, ...]) -> None:
+        """Make the routes and this server's ``Hello`` agree with the current configuration after a reload.
 
         ``urls`` and ``ws_urls`` are this server's current TCP and WebSocket client URLs. A route that was removed from
-        the configuration is treated like a route that was discovered through gossip. A reload closes an inbound route
-        if the route's user name or password is no longer valid. A reload keeps every route with valid credentials open.
+        the configuration is treated like a route that was discovered through gossip. An inbound route is closed if its
+        user name, password or pinned certificate is no longer valid. All other routes stay open.
         """
-        before, self._config = self._config, config
-        self._tls = _load_inbound_tls_settings(config)
-        self.limits = self._route_limits()
+        config = self.config
         named = replace(self._hello, cluster=config.name, dynamic=False) if config.name else self._hello
         self._broadcast_hello_if_changed(
             replace(named, route=self._advertised_address(), connect_urls=urls, ws_connect_urls=ws_urls)
         )
         for remote in self._remotes.values():
-            remote.config, remote.configured = config, False
+            remote.configured = False
         self._dial_configured_routes()
-        if (before.user, before.password) != (config.user, config.password):
-            for route in list(self._links.values()):
-                if isinstance(route, AcceptedRoute):
-                    self._check_peer_credentials(route, partial(self._close_if_unauthorized, route))
+        for route in list(self._links.values()):
+            if isinstance(route, AcceptedRoute):
+                route.close_if_not_pinned(config.tls)
+                self._check_peer_credentials(route, partial(self._close_if_unauthorized, route))
         self._bootstrap_and_notify_peers()
 
     def _close_if_unauthorized(self, route: AcceptedRoute, *, matches: bool) -> None:
         if not matches and not route.is_closing:
             route.refuse("Authorization Violation")
 
-    def _route_limits(self) -> Limits:
-        limits = self._node.limits
-        return replace(limits, write_deadline=self._config.write_deadline or limits.write_deadline)
-
     def _broadcast_hello_if_changed(self, hello: Hello) -> None:
         """Send this server's details (``hello``) to all peers if the details have changed since they were last sent."""
-        hello = _add_auth_and_tls_to_hello(hello, self._config)
+        hello = _add_auth_and_tls_to_hello(hello, self.config)
         if hello != self._hello:
             self._hello = hello
             for route in self._links.values():
                 route.send(frames.encode_hello_update(hello))
 
     def _dial_configured_routes(self) -> None:
-        for url in map(parse_route_url, self._config.routes):
+        for url in map(parse_route_url, self.config.routes):
             known = self._remotes.get(host_port_of(url))
             if known is not None and known.url == url and not known.given_up:
                 known.configured = True
                 continue
             if known is not None:
                 known.stop_reconnecting()
-            self._remotes[host_port_of(url)] = remote = RouteRemote(url, self._config, self, configured=True)
+            self._remotes[host_port_of(url)] = remote = RouteRemote(url, self, configured=True)
             remote.start_connecting()
 
     def _accept_connection(self) -> asyncio.Protocol:
         if not self._node.can_accept_connection():
             return RejectedConnection(self.log)
-        route = AcceptedRoute(self)
-        if self._tls is None:
-            return route
-        return TlsLayer(route, self._tls, TlsStart.AFTER_GREETING, "route connection")
+        route, tls = AcceptedRoute(self), self._current.tls.routes
+        return route if tls is None else TlsLayer(route, tls, TlsStart.AFTER_GREETING, "route connection")
 
     def close(self) -> None:
         """Close the route listener and all routes."""
@@ -361,7 +346,7 @@ class Routes:
 
         If the configured password is a bcrypt hash, ``decide`` is called asynchronously.
         """
-        config, (user, password) = self._config, route.credentials
+        config, (user, password) = self.config, route.credentials
         if not config.user and not config.password:
             decide(matches=True)
         elif not is_bcrypt_hash(config.password):
@@ -456,7 +441,7 @@ class Routes:
                 remote.record_peer_identity(theirs)
             if not address or address == self._hello.route or (remote is not None and not remote.given_up):
                 continue
-            remote = RouteRemote(parse_route_url(address), self._config, self, configured=False)
+            remote = RouteRemote(parse_route_url(address), self, configured=False)
             if address == theirs.route:
                 remote.theirs = theirs
             self._remotes[address] = remote
@@ -519,14 +504,14 @@ class Routes:
         URL.
         """
         others = [url for urls in theirs for url in urls]
-        is_known = bool(others or before) and not self._config.no_advertise
+        is_known = bool(others or before) and not self.config.no_advertise
         return tuple(dict.fromkeys((*ours, *others))) if is_known else ()
 
     def _ping_peers_and_close_stale(self) -> None:
         """Ping every peer, and close the routes to peers that have stopped responding."""
-        interval = self._config.ping_interval or _PING_INTERVAL
-        allowed = interval * ((self._config.ping_max or _PING_MAX) + 1)
-        is_default = not (self._config.ping_interval or self._config.ping_max)
+        interval = self.config.ping_interval or _PING_INTERVAL
+        allowed = interval * ((self.config.ping_max or _PING_MAX) + 1)
+        is_default = not (self.config.ping_interval or self.config.ping_max)
         for route in list(self._links.values()):
             silence = self.now() - route.heard
             if silence > allowed and not (is_default and silence <= _STANDSTILL_MAX and route.is_peer_acking_tcp()):

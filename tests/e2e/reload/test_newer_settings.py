@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from refjs.testing.identities import operator_key, operator_token
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.e2e.reload.test_reload import Kind, exchange, reload
+from tests.server.reloads.peers import Peer, make_context
 from tests.support.certificates import Authority
 from tests.support.requester import Requester
 
@@ -104,3 +106,38 @@ def test_a_reload_changes_the_certificate_of_the_websocket_listener(kind: Kind, 
         assert ssl.get_server_certificate((server.host, port), timeout=30) == second.cert_file.read_text()
         mapping = frame.format(port, second.cert_file, second.key_file, "verify_and_map: true")
         assert "config reload not supported for Websocket" in _reload(server, mapping)
+
+
+@pytest.mark.req("CFG-RLD-010")
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_reload_renews_the_certificate_of_the_monitoring_port(kind: Kind, tmp_path: Path) -> None:
+    """After the files have been replaced in place, HTTPS monitoring presents the new certificate."""
+    authority, (port,) = Authority(tmp_path), free_ports(1)
+    pair = authority.server()
+    text = f'https: "127.0.0.1:{port}"\ntls {{cert_file: "{pair.cert_file}", key_file: "{pair.key_file}"}}\n'
+    with kind(config=text) as server:
+        assert ssl.get_server_certificate((server.host, port), timeout=30) == pair.cert_file.read_text()
+        authority.server()
+        _reload(server, text)
+
+        assert ssl.get_server_certificate((server.host, port), timeout=30) == pair.cert_file.read_text()
+
+
+@pytest.mark.req("CFG-RLD-010")
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_reload_closes_a_client_whose_certificate_is_no_longer_pinned(kind: Kind, tmp_path: Path) -> None:
+    """Of two connected clients, only the one that is still pinned stays."""
+    authority = Authority(tmp_path)
+    pair, clients = authority.server(), [authority.client(name) for name in ("kept", "revoked")]
+    text = f'tls {{cert_file: "{pair.cert_file}", key_file: "{pair.key_file}"\n'
+    text += f'ca_file: "{authority.ca_file}", verify: true'
+    with kind(config=text + "}\n") as server, ExitStack() as stack:
+        peers = [stack.enter_context(closing(Peer(server.port))) for _ in clients]
+        for peer, certificate in zip(peers, clients, strict=True):
+            peer.greet(None, make_context(certificate))
+            peer.exchange(b"CONNECT {}\r\n")
+        _reload(server, text + f'\npinned_certs: ["{clients[0].pin}"]}}\n')
+        for peer in peers:
+            peer.exchange()
+
+        assert [peer.closed for peer in peers] == [False, True]
