@@ -57,6 +57,7 @@ _FIXED: Final = (
     _Fixed("Host", lambda o: o.host),
     _Fixed("ServerName", lambda o: o.name),
     _Fixed("HTTPHost", lambda o: o.monitor.host),
+    _Fixed("HTTPHost", lambda o: o.monitor.tls_host),
     _Fixed("HTTPPort", lambda o: str(o.monitor.port)),
     _Fixed("HTTPSPort", lambda o: str(o.monitor.tls_port)),
     _Fixed("HTTPBasePath", lambda o: o.monitor.base_path),

@@ -17,8 +17,8 @@ from cryptography.x509.oid import NameOID
 
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.types.units import MILLISECOND, ConnId
+from refjs.server.conf.values import ConfigError
 from refjs.server.layers.tls import TlsConfigError, TlsSettings, client_context
-from refjs.server.listen import StartError
 from refjs.server.options import ServerOptions, TlsConfig
 from tests.support.certificates import Authority, Pair
 from tests.support.serving import HOST, Serving, wait_for_log
@@ -350,14 +350,10 @@ def test_new_connections_get_the_new_certificate(site: Site) -> None:
     with Serving(options(site.config)) as serving, serving.dial() as old:
         info(old)
         kept = site.secure(old)
-        listeners = serving.server.listeners
-        serving.call(
-            lambda: listeners.reload(
-                options(replace(site.config, cert_file=str(renewed.cert_file), key_file=str(renewed.key_file)))
-            )
-        )
-        with pytest.raises(StartError, match="no such file"):
-            serving.call(lambda: listeners.reload(options(replace(site.config, cert_file="/nowhere.pem"))))
+        server, tls = serving.server, replace(site.config, cert_file=str(renewed.cert_file))
+        serving.call(lambda: server.reload(replace(server.options, tls=replace(tls, key_file=str(renewed.key_file)))))
+        with pytest.raises(ConfigError, match="no such file"):
+            serving.call(lambda: server.reload(replace(server.options, tls=replace(tls, cert_file="/nowhere.pem"))))
         with serving.dial() as plain:
             info(plain)
             certificate = site.secure(plain).getpeercert()

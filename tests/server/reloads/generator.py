@@ -16,7 +16,7 @@ from refjs.server.options import ServerOptions
 from refjs.server.reload import check_and_describe_changes
 from refjs.server.settings.check import check
 from refjs.testing.cluster import free_ports
-from refjs.testing.identities import JETSTREAM, UNLIMITED, Key, account_token, operator_token, user_token
+from refjs.testing.identities import JETSTREAM, UNLIMITED, Key, account_token, credentials, operator_token, user_token
 from tests.support.certificates import Authority, Pair
 
 Choices: TypeAlias = dict[str, list[Any]]
@@ -28,7 +28,7 @@ _PORTS: Final = ("client", "monitor", "websocket", "leaf", "route", "hub", "peer
 _CHANGED_IN_PERCENT: Final = (5, 25, 60)
 _MAYBE: Final = [None, True]
 _DENIES: Final = {"publish": {"deny": ["a"]}, "subscribe": {"deny": ["b"]}}
-_ALLOWS: Final = {"publish": {"deny": ["b"]}, "allow_responses": True}
+_ALLOWS: Final = {"publish": {"allow": [">"], "deny": ["b"]}, "allow_responses": True}
 
 
 @final
@@ -49,6 +49,8 @@ class Site:
         self.user = Key(Role.USER, bytes([2]) * 32)
         self.accounts = {name: Key(Role.ACCOUNT, bytes([3 + n]) * 32) for n, name in enumerate(("SYS", "A", "B"))}
         self.spare_account = Key(Role.ACCOUNT, bytes([9]) * 32)
+        self.credentials = home / "user.creds"
+        self.credentials.write_text(credentials(user_token(self.user, self.accounts["A"]), self.user))
         self.config_file = home / "server.conf"
 
     def address(self, port: str) -> str:
@@ -73,9 +75,9 @@ class Site:
 
 
 def _nest(settings: Settings) -> dict[str, Any]:
-    """Convert dotted paths to blocks. A block whose own value is False is omitted with all its settings."""
+    """Convert dotted paths to blocks. A block that has a value of its own loses its settings, and False omits it."""
     top: dict[str, Any] = {}
-    omitted = tuple(f"{path}." for path, value in settings.items() if value is False)
+    omitted = tuple(f"{path}." for path, value in settings.items() if value is not None)
     for path, value in settings.items():
         if path == "renewed" or value is None or value is False or path.startswith(omitted):
             continue
@@ -101,16 +103,17 @@ def _list_tls_choices(site: Site, block: str, *, is_fixed: bool = False) -> Choi
         "+certificate": [name_files(site.renewed), name_files(site.renewed), first, second, {"certs": [second]}],
         "ca_file": [site.ca, site.both_cas],
         "verify": [None, True, "optional"],
-        "insecure": _MAYBE if block.startswith(("cluster", "leafnodes.remote")) else [None],
+        "insecure": _MAYBE,
         "min_version": [None, "1.3"],
         "cipher_suites": [None, ["TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]],
         "curve_preferences": [None, ["CurveP256"]],
-        "handshake_first": [None, None, True, "20ms"] if block in ("tls", "leafnodes.tls") else [None],
-        "connection_rate_limit": [None, 5000] if block == "tls" else [None],
+        "handshake_first": [None, None, True, "20ms"],
+        "connection_rate_limit": [None, 5000],
     }
     if not is_fixed:
         pins = [None, None, [site.regular.pin], [site.regular.pin, site.stranger.pin]]
         choices |= {"timeout": [20, 30], "pinned_certs": [*pins, [site.stranger.pin]] if block == "tls" else pins}
+        choices["verify_and_map"] = [None] * 7 + [True]
     return {f"{block}.{name}": values for name, values in choices.items()}
 
 
@@ -149,12 +152,13 @@ def _list_jetstream_choices(site: Site, rng: Random) -> Choices:
         "max_request_batch": [None, 7],
         "duplicate_window": [None, "30s"],
         "default_max_consumers": [None, 1, 2],
-        "batch": [None, {"max_msgs": 1}],
+        "batch": [None, {"max_msgs": 1}, {"max_inflight_per_stream": 3, "max_inflight_total": 4, "timeout": "9s"}],
     }
     sizes: list[Any] = rng.choice([[None], [16 << 20, 32 << 20]])
     return {
         "jetstream.+enabled": rng.choice([[None], [None], [None, {"enabled": False}]]),
-        "jetstream.store_dir": [str(site.home / "run" / "store")],
+        "jetstream": [None] if sizes[0] else [None, None, None, "enabled"],
+        "store_dir": [str(site.home / "run" / "store")],
         "jetstream.max_mem_store": sizes,
         "jetstream.max_file_store": sizes,
         "jetstream.request_queue_limit": [None, 500],
@@ -181,7 +185,12 @@ def _list_account_choices(site: Site) -> Choices:
         "accounts.A.default_permissions": [None, _DENIES],
         "accounts.A.mappings": [None, {"c": "a"}, {"c": "b"}],
         "accounts.A.msg_trace": [None, {"dest": "traces"}, {"dest": "traces", "sampling": 50}],
-        "accounts.A.limits": [None, {"max_payload": 3_000}, {"max_connections": 30, "max_leafnodes": 9}],
+        "accounts.A.limits": [
+            None,
+            {"max_payload": 3_000},
+            {"max_connections": 30, "max_leafnodes": 9},
+            {"max_subs": 4},
+        ],
         "accounts.A.jetstream": [
             "enabled",
             "enabled",
@@ -191,6 +200,7 @@ def _list_account_choices(site: Site) -> Choices:
         ],
         "accounts.A.exports": [[{"stream": "a"}, {"service": "b"}], [{"stream": ">"}, {"service": ">"}]],
         "accounts.B.users": [[{"user": "b", "password": "b"}], [{"user": "b", "password": "b"}, {"user": "new"}]],
+        "accounts.C": [None, {"users": [{"user": "c", "password": "c"}]}],
         "accounts.B.imports": [
             None,
             [{"stream": {"account": "A", "subject": "a"}, "prefix": "from"}],
@@ -258,6 +268,7 @@ def _list_cluster_choices(site: Site, rng: Random) -> Choices:
         "connect_retries": [None, 3],
         "connect_backoff": _MAYBE,
         "pool_size": [None, 5],
+        "accounts": [None, ["$G"]],
         "compression": [None, "off"],
         "ping_interval": [None, "20s"],
         "ping_max": [None, 9],
@@ -273,7 +284,8 @@ def _list_leafnode_choices(site: Site, rng: Random, account: str | None) -> Choi
         "leafnodes.compression": [None, "off"],
         "leafnodes.remote": [None, None, False],
         "leafnodes.remote.url": [f"nats://{site.address('hub')}", f"nats://localhost:{site.ports['hub']}"],
-        "leafnodes.remote.account": [account],
+        "leafnodes.remote.account": [account, "B"] if account == "A" else [account],
+        "leafnodes.remote.credentials": [None, None, str(site.credentials)],
         "leafnodes.remote.disabled": [None, None, True],
         "leafnodes.remote.compression": [None, "off"],
     }
@@ -300,6 +312,7 @@ def _list_choices(site: Site, rng: Random) -> Choices:
         choices |= _list_leafnode_choices(site, rng, account)
     if rng.random() < 0.4:
         choices["websocket.listen"] = [site.address("websocket")]
+        choices["websocket.no_tls"] = _MAYBE
         choices |= _list_tls_choices(site, "websocket.tls", is_fixed=True) | {"websocket.tls.timeout": [20, 30]}
     return choices
 
@@ -311,6 +324,7 @@ class ConfigPair:
 
     first: Settings
     second: Settings
+    options: tuple[ServerOptions, ServerOptions]
 
     def describe_changes(self) -> str:
         """Return one line for each setting that differs."""
@@ -322,7 +336,7 @@ def draw_pair(site: Site, seed: int) -> ConfigPair:
     """Return the pair for ``seed``. Raise ``ConfigError`` if the choices keep giving pairs that the server refuses."""
     rng = Random(seed)
     choices, percent = _list_choices(site, rng), rng.choice(_CHANGED_IN_PERCENT)
-    for _ in range(30):
+    for _ in range(60):
         first = {path: rng.choice(values) for path, values in choices.items()}
         second = dict(first)
         for path, values in choices.items():
@@ -330,9 +344,10 @@ def draw_pair(site: Site, seed: int) -> ConfigPair:
             if others and (path == "renewed" or rng.randrange(100) < percent):
                 second[path] = rng.choice(others)
         try:
-            check_and_describe_changes(site.install(first), site.install(second))
+            options = site.install(first), site.install(second)
+            check_and_describe_changes(*options)
         except ConfigError as error:
             refusal = error
         else:
-            return ConfigPair(first, second)
+            return ConfigPair(first, second, options)
     raise refusal

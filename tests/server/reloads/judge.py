@@ -30,7 +30,7 @@ _VOLATILE: Final = re.compile(
     "|connections|sublist_stats|client_connections|max_storage|gomemlimit|disk_io_wait_stats"
 )
 """The fields that depend on the time, on chance, or on the traffic so far. ``max_storage`` follows the free space."""
-_LOGINS: Final = (("other", "other"), ("other", "changed"), ("new", ""), ("keep", "wrong"), ("", ""))
+_LOGINS: Final = (("other", "other"), ("other", "changed"), ("new", ""), ("c", "c"), ("keep", "wrong"), ("", ""))
 _SUBJECTS: Final = (b"a", b"b", b"c")
 _PAYLOAD_SIZES: Final = (2_500, 4_000, 10_000, 30_000)
 _BATCH: Final = b"NATS/1.0\r\nNats-Batch-Id: b\r\nNats-Batch-Sequence: %d\r\n%b\r\n"
@@ -70,7 +70,8 @@ class _Visit:
 
     def _start_hub(self) -> Server:
         options, tls = self._describe_neighbour("hub")
-        listener = LeafConfig(HOST, self._site.ports["hub"], tls=replace(tls, verify=True), no_advertise=True)
+        either_way = replace(tls, verify=True, handshake_first=True, handshake_first_fallback=30 * 10**6)
+        listener = LeafConfig(HOST, self._site.ports["hub"], tls=either_way, no_advertise=True)
         return self._stack.enter_context(self._loop.serve(replace(options, leafnodes=listener)))
 
     def _start_route_peer(self) -> Server:
@@ -159,6 +160,11 @@ class _Visit:
         for page in ("varz", "healthz", "jsz?accounts=1", "accountz?acc=A"):
             self._note(page, self._read_page(page)[1])
         self.seen.pop("varz/leafnodes", None)
+        if self.options.resolver.in_use and self._early["client"].closed:
+            # An operator's account is loaded when a user first logs in, which only the earlier configuration allowed.
+            for name in ("accounts", "account_details", "total"):
+                self.seen.pop(f"jsz?accounts=1/{name}", None)
+            self.seen.pop("varz/jetstream/stats/accounts", None)
         for name, server in self._neighbours.items():
             with closing(Peer(server.port)) as peer:
                 peer.greet(None, make_context(None))

@@ -42,6 +42,8 @@ _NOT_DRAWN: Final = {
         "security.accounts.issuer",
         "security.accounts.token",
     ),
+    "a reload refuses it, but the test cannot make up a value": ("security.callout",),
+    "the server does not start with it, or with the URL resolver that uses it": ("cluster.permissions", "resolver.tls"),
 }
 """The fields that a reload accepts but the generator never changes, by reason."""
 
@@ -105,8 +107,7 @@ def test_generator_changes_every_setting_that_a_reload_accepts(site: Site) -> No
     assert [pattern for pattern in exempt if not any(fnmatchcase(path, pattern) for path in missing)] == []
     missing = {path for path in missing if not any(fnmatchcase(path, pattern) for pattern in exempt)}
     for seed in range(200):
-        pair = draw_pair(site, seed)
-        first, second = (list(_list_values(site.install(each))) for each in (pair.first, pair.second))
+        first, second = (list(_list_values(each)) for each in draw_pair(site, seed).options)
         for path in missing & dict(first).keys() & dict(second).keys():
             if [value for at, value in first if at == path] != [value for at, value in second if at == path]:
                 missing.remove(path)

@@ -127,13 +127,16 @@ class StaticUsers(Authenticator):
         self._new_passwords: set[str] = set()
         """The users whose password was added or changed by the last ``reload_users``."""
         self._same_token = True
+        self._same_method = True
+        """Whether the last ``reload_users`` left unchanged whether certificates determine the user."""
         self.same_logins = True
         """Whether the last ``reload_users`` left every user's password, account and connection types unchanged."""
         self.reload_users(security)
 
     def reload_users(self, security: SecurityConfig) -> None:
         """Replace all users with the users in ``security``, reusing the objects of unchanged users."""
-        users, keys = self._users, self._keys
+        self._same_method = security.verify_and_map == self._security.verify_and_map
+        users, keys = (self._users, self._keys) if self._same_method else ({}, {})
         self._same_token = security.token == self._security.token
         self._security, self._users, self._keys = security, {}, {}
         self._new_passwords, self.same_logins = set(), True
@@ -199,8 +202,10 @@ class StaticUsers(Authenticator):
     def login_result_after_reload(self, name: str) -> Admitted | None:
         """Return the login result that applies to an already connected user after a reload.
 
-        Return None if the reload removed the user or changed the user's password.
+        Return None if the reload removed the user or changed the user's password or the way to log in.
         """
+        if not self._same_method:
+            return None
         if name == _ANYBODY and self._anonymous is not None and self._anonymous.name == name:
             return self._anonymous.login_result()
         if name == REDACTED:
