@@ -1,7 +1,7 @@
 """``make search``: give new random traces to the judges of refjs, and save the traces that fail.
 
-The judges reference, simulator, storage, replay and flips are deterministic, and run by default. The judges oracle and
-reference-on-nats-server run only with --judge, because they also report the bugs and races of nats-server.
+The judges reference, simulator, storage, replay and flips are deterministic, and run by default. The judges oracle,
+accounts and reference-on-nats-server run only with --judge, because they also report the bugs and races of nats-server.
 
 exit codes:
   0    every selected judge examined traces, and no trace failed
@@ -37,7 +37,8 @@ from tests.search.pairs import Pairs
 _DEFAULT: Final = ("reference", "simulator", "storage", "replay", "flips")
 _ON_SERVER: Final = "reference-on-nats-server"
 _IN_PROCESS: Final = (*_DEFAULT, _ON_SERVER)
-_WITH_SERVER: Final = ("oracle", _ON_SERVER)
+_IN_REAL_TIME: Final = ("oracle", "accounts")
+_WITH_SERVER: Final = (*_IN_REAL_TIME, _ON_SERVER)
 _CAVEAT: Final = "This judge uses nats-server, so a difference may be a bug or a race in nats-server."
 
 
@@ -48,7 +49,7 @@ def run_command() -> Exit:
     )
     parser.add_argument("--minutes", type=float, default=10, help="the time for all judges (default: %(default)s)")
     parser.add_argument("--seed", type=int, help="the seed (default: a new one)")
-    parser.add_argument("--judge", action="append", choices=[*_IN_PROCESS, "oracle"], help="run only this judge")
+    parser.add_argument("--judge", action="append", choices=[*_IN_PROCESS, *_IN_REAL_TIME], help="run only this judge")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="judge a saved trace with --judge and --seed")
     args = parser.parse_args()
     if args.replay is not None:
@@ -99,16 +100,18 @@ def _open_judge(name: str) -> Iterator[Judge]:
 
 
 def _run_judges(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
-    """Run the judges. The oracle gets the machine to itself, because it measures real time."""
+    """Run the judges. A judge that depends on real time gets the machine to itself."""
     outcomes: list[Outcome] = []
     if set(names) & set(_WITH_SERVER) and (obstacle := build_nats_server()):
         outcomes = [Outcome(name, 0, Pairs(), [], obstacle) for name in names if name in _WITH_SERVER]
         names = [name for name in names if name not in _WITH_SERVER]
     local = [name for name in names if name in _IN_PROCESS]
-    share = seconds / (bool(local) + ("oracle" in names) or 1)
+    share = seconds / (bool(local) + sum(name in names for name in _IN_REAL_TIME) or 1)
     outcomes += _run_workers(local, seed, share, folder)
     if "oracle" in names:
         outcomes.append(oracle.search(built_nats_server(), seed, share, folder))
+    if "accounts" in names:
+        outcomes.append(import_module("tests.search.accounts").search(built_nats_server(), seed, share, folder))
     return outcomes
 
 

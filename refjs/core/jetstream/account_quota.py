@@ -122,9 +122,10 @@ class AccountQuota:
             return table.NO_LIMITS
         limits = self._limits_for_replica_count(config.num_replicas)
         sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
-        is_new = not any(config.name in each.configs for each in sets)
         count = sum(each.counts.get(config.num_replicas, 0) if self._tiers else len(each.configs) for each in sets)
-        if is_new and 0 < limits.max_streams <= count:
+        same = [each.configs[config.name] for each in sets if config.name in each.configs]
+        count -= sum([not self._tiers or each.num_replicas == config.num_replicas for each in same])
+        if 0 < limits.max_streams <= count:
             return table.MAXIMUM_STREAMS_LIMIT
         refused = self._check_max_consumers(config)
         if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):

@@ -11,6 +11,7 @@ import pytest
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.identities import JETSTREAM, user_key, user_token
 from refjs.testing.peer import RealServer, ServerProcess
+from tests.differential.accounts.account_life import SETUPS, Setup, deploy_both, draw_life, find_first_difference
 from tests.differential.layouts.forked import ForkedServer
 from tests.support.session import Session
 from tests.support.token_cluster import FULL, Realm, TokenCluster
@@ -93,3 +94,13 @@ def test_leaf_node_serves_the_api_through_every_hub_server(kind: Kind) -> None:
             until(lambda: "limits" in client.json("$JS.API.INFO", seconds=1), "the leaf node answers", 15)  # noqa: B023
             replies = client.ask("$JS.API.STREAM.NAMES", count=2, seconds=0.3) or client.ask("$JS.API.STREAM.NAMES")
             assert [b'"total":0' in each and b"error" not in each for each in replies] == [True]
+
+
+@pytest.mark.req("EVT-REQ-007", "CLU-MET-008")
+@pytest.mark.parametrize("setup", [each for each in SETUPS if each.size == 1], ids=str)
+def test_generated_lives_agree_with_nats_server(setup: Setup) -> None:
+    """Every step has the same result, and no file holds a purged account's data. ``make search`` adds clusters."""
+    with deploy_both(ForkedServer, RealServer, setup) as deployments:
+        for seed in range(3):
+            life = draw_life(setup, seed)
+            assert find_first_difference(deployments, life) is None, life

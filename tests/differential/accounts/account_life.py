@@ -1,0 +1,308 @@
+"""Draws the life of an account, and plays it on real server processes.
+
+A deployment serves many lives, each with a new account. ``make search SEARCH="--judge accounts"`` compares refjs with
+nats-server.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from itertools import count, product
+from pathlib import Path
+from random import Random
+from typing import Any, Final, NamedTuple, TypeAlias, final
+
+from refjs.testing.cluster import ClusterProcesses
+from refjs.testing.identities import JETSTREAM, Key, account_key, user_key, user_token
+from refjs.testing.peer import ServerProcess
+from tests.support.session import Session
+from tests.support.token_cluster import FULL, Realm
+from tests.support.waiting import eventually, until
+
+Kind: TypeAlias = Callable[..., ServerProcess]
+Step: TypeAlias = tuple[Any, ...]
+"""The name of a method of ``_Tenant``, and its arguments."""
+
+_PATIENCE: Final = 20.0
+_MEGABYTE: Final = 1 << 20
+_NOT_READY: Final = ("no response", 10008)
+_IN_FILE: Final = {"streams": "max_streams", "consumer": "max_consumers", "disk_storage": "max_file"}
+_NUMBERS: Final = count()
+
+
+class Setup(NamedTuple):
+    """Where accounts are defined, and the number of servers."""
+
+    is_operated: bool
+    size: int
+
+    def __str__(self) -> str:
+        return f"{'operator' if self.is_operated else 'file'}-{'cluster' if self.size > 1 else 'standalone'}"
+
+
+SETUPS: Final = [Setup(*each) for each in product((True, False), (1, 3))]
+
+
+def _draw_limits(rng: Random, *, is_tiered: bool) -> dict[str, Any]:
+    """Return the limits by tier. The tier "" covers all replica counts, and no tier at all disables JetStream."""
+    tiers = rng.choice([("R1",), ("R1", "R3"), ("R1", "R3"), ("R3",), ()] if is_tiered else [("",)] * 4 + [()])
+    choices = {"streams": (-1, -1, 1, 2), "consumer": (-1, 1, 2, 3), "disk_storage": (-1, -1, 4 * _MEGABYTE)}
+    return {tier: {name: rng.choice(values) for name, values in choices.items()} for tier in tiers}
+
+
+def _draw_use(rng: Random, setup: Setup) -> list[Step]:
+    stream, replicas = rng.choice("SSST"), rng.choice((1, setup.size, setup.size))
+    steps: list[Step] = [("add_stream", stream, replicas, rng.choice((-1, -1, _MEGABYTE, 3 * _MEGABYTE)))]
+    steps += [("publish", stream)] * rng.randint(1, 2)
+    steps += [("add_consumer", stream, name, rng.choice((0, 1, 1))) for name in rng.sample("CDEF", rng.randint(0, 3))]
+    return steps + [("delete_stream", stream)] * (rng.random() < 0.1)
+
+
+def draw_life(setup: Setup, seed: int) -> list[Step]:
+    """Return the steps of one life. It ends with a purge, after which the account is pushed again."""
+    rng = Random(seed)
+    # nats-server refuses every publish after an account has switched to or from tiers (docs/lists/nats-server-bugs.md).
+    is_tiered = setup.is_operated and rng.random() < 0.6
+    steps: list[Step] = [("push", _draw_limits(rng, is_tiered=is_tiered)), *_draw_use(rng, setup)]
+    events = ["use", "use", "push", "push", "delete", "purge"]
+    events += ["expire"] * setup.is_operated + ["restart"] * (setup.size == 1)
+    for event in [*rng.choices(events, k=rng.randint(1, 5)), rng.choice(("delete", "push", "use"))]:
+        if event == "use":
+            steps += _draw_use(rng, setup)
+        else:
+            steps += [("push", _draw_limits(rng, is_tiered=is_tiered)) if event == "push" else (event,), ("inspect",)]
+            steps += [("publish", "S")] * (event == "push")
+    return [*steps, ("purge",), ("push", {"": {}}), ("inspect",), ("delete",)]
+
+
+def _make_member(kind: Kind, *flags: str, config: str, **options: object) -> ServerProcess:
+    """Put a cluster member's flags into its configuration file, because nats-server forgets them in a reload."""
+    given = dict(zip(flags[::2], flags[1::2], strict=True))
+    listen, routes = given["--cluster"].removeprefix("nats://"), given["--routes"].split(",")
+    cluster = json.dumps({"name": given["--cluster_name"], "listen": listen, "routes": routes})
+    return kind(config=f"server_name: {given['--server_name']}\ncluster: {cluster}\n{config}", **options)
+
+
+@final
+class Deployment:
+    """The servers of one kind in one set-up."""
+
+    def __init__(self, kind: Kind, setup: Setup, stack: ExitStack, *, is_control: bool = False) -> None:
+        self.setup, self.realm, self.is_control = setup, Realm(), is_control
+        config = self.realm.config(FULL) if setup.is_operated else 'include "accounts.conf"\n'
+        processes = (
+            ClusterProcesses(partial(_make_member, kind), config=config) if setup.size > 1 else kind(config=config)
+        )
+        self.servers = list(processes.servers.values()) if isinstance(processes, ClusterProcesses) else [processes]
+        self._write_accounts({})
+        stack.enter_context(processes)
+        self._await_meta_leader()
+
+    def restart(self) -> None:
+        """Restart all servers."""
+        for server in self.servers:
+            server.stop()
+        for server in self.servers:
+            server.start()
+        self._await_meta_leader()
+
+    def _await_meta_leader(self) -> None:
+        if self.setup.size > 1:
+            with closing(self.log_in(0, "SYS", self.realm.system)) as system:
+
+                def is_formed() -> bool:
+                    pages = [json.loads(each) for each in system.ask("$SYS.REQ.SERVER.PING.JSZ", "", 3, 2)]
+                    peers = [each.get("data", {}).get("meta_cluster", {}).get("replicas") or () for each in pages]
+                    return any(sum(peer["current"] for peer in each) == 2 for each in peers)
+
+                until(is_formed, "the cluster has a meta leader", 90)
+
+    def _write_accounts(self, accounts: dict[str, Any]) -> None:
+        blocks = {
+            name: {**block, "users": [{"user": name, "password": name}]}
+            for name, block in {"SYS": {}, **accounts}.items()
+        }
+        for server in self.servers:
+            (server.home / "accounts.conf").write_text(f"system_account: SYS\naccounts: {json.dumps(blocks)}\n")
+
+    def reload_accounts(self, accounts: dict[str, Any]) -> None:
+        """Replace the accounts in every server's configuration file."""
+        self._write_accounts(accounts)
+        for server in self.servers:
+            before = server.log.count("server configuration")
+            server.send_signal(signal.SIGHUP)
+            until(lambda: server.log.count("server configuration") > before, "the reload ends")  # noqa: B023
+            assert "Failed to reload" not in server.log, server.log[-500:]
+
+    def log_in(self, server: int, name: str, key: Key) -> Session:
+        """Connect to one of the servers as a user of an account."""
+        port, user = self.servers[server % len(self.servers)].port, user_key()
+        login: dict[str, Any] = {"user": name, "pass": name}
+        return Session(port, user, jwt=user_token(user, key)) if self.setup.is_operated else Session(port, **login)
+
+    def list_files_with(self, secret: bytes) -> list[str]:
+        """Return the stored files that contain ``secret``."""
+        found = []
+        for server in self.servers:
+            for path in [Path(folder, name) for folder, _, names in os.walk(server.store_dir) for name in names]:
+                with suppress(FileNotFoundError):  # The server may be deleting it.
+                    if secret in path.read_bytes():
+                        found.append(str(path.relative_to(server.store_dir)))
+        return found
+
+
+@final
+class _Tenant:
+    """One account in one deployment. Each step returns what a user would see."""
+
+    def __init__(self, deployment: Deployment) -> None:
+        self._deployment, self._realm, self._setup = deployment, deployment.realm, deployment.setup
+        self._key = account_key()
+        self._name = self._key.public if self._setup.is_operated else f"T{next(_NUMBERS)}"
+        self._secret = f"the secret of {self._name}."
+        self._turn = count()
+        self._was_removed = self._has_streams = False
+        self._limits: dict[str, Any] | None = None
+
+    def _ask_as_system(self, subject: str, body: str = "", responses: int = 1) -> list[dict[str, Any]]:
+        with closing(self._deployment.log_in(0, "SYS", self._realm.system)) as system:
+            return [json.loads(each or "{}") for each in system.ask(subject, body, responses, _PATIENCE)]
+
+    def _ask(self, subject: str, body: object = None) -> Any:  # noqa: ANN401 - JSON, an error code or a text
+        """Send a request through the next server, and repeat it while the cluster is not ready."""
+        server = next(self._turn)
+
+        def ask() -> object:
+            with closing(self._deployment.log_in(server, self._name, self._key)) as client:
+                if client.closed:
+                    return "not admitted"
+                replies = client.ask(subject, "" if body is None else json.dumps(body), seconds=_PATIENCE / 2)
+            answer = json.loads(replies[0]) if replies and replies[0] else None
+            if answer is None:
+                return "no responders" if replies else "no response"
+            return answer["error"].get("err_code") if "error" in answer else answer
+
+        return eventually(ask, lambda answer: answer not in _NOT_READY, _PATIENCE)
+
+    def push(self, limits: dict[str, Any], expires: int = 0) -> object:
+        deployment, had_jetstream, self._limits = self._deployment, bool(self._limits), limits
+        answer = self._upload_jwt(limits, expires) if self._setup.is_operated else self._write_to_file(limits)
+        # nats-server needs a restart in two cases (docs/lists/nats-server-bugs.md).
+        is_stale = self._was_removed and not self._setup.is_operated
+        is_offline = self._setup.size > 1 and self._has_streams and bool(limits) and not had_jetstream
+        if deployment.is_control and (is_stale or is_offline):
+            deployment.restart()
+        self._was_removed = False
+        return answer
+
+    def _write_to_file(self, limits: dict[str, Any]) -> object:
+        block = {_IN_FILE[name]: value for name, value in limits.get("", {}).items()}
+        self._deployment.reload_accounts({self._name: {"jetstream": block or "enabled"} if limits else {}})
+        return "done"
+
+    def _upload_jwt(self, limits: dict[str, Any], expires: int) -> object:
+        tiers = {tier: JETSTREAM | each for tier, each in limits.items()}
+        flat = tiers.get("") or dict.fromkeys(JETSTREAM, 0) | ({"tiered_limits": tiers} if tiers else {})
+        jwt = self._realm.jwt(self._key, flat, expires=expires)
+        return ["error" in each for each in self._ask_as_system("$SYS.REQ.CLAIMS.UPDATE", jwt, self._setup.size)]
+
+    def expire(self) -> object:
+        end = int(time.time()) + 2
+        self.push(self._limits or {}, expires=end)
+        time.sleep(max(end + 1.1 - time.time(), 0))  # A JWT is still valid in the second in which it expires.
+        return None
+
+    def delete(self) -> object:
+        self._was_removed, self._limits = True, None
+        if not self._setup.is_operated:
+            self._deployment.reload_accounts({})
+            return "done"
+        answers = self._ask_as_system("$SYS.REQ.CLAIMS.DELETE", self._realm.deletion(self._key), self._setup.size)
+        return ["error" in each for each in answers]
+
+    def purge(self) -> object:
+        answers = self._ask_as_system(f"$JS.API.ACCOUNT.PURGE.{self._name}")
+        self._has_streams = False
+        left = eventually(lambda: self._deployment.list_files_with(self._secret.encode()), lambda paths: not paths, 10)
+        time.sleep(0.3 * (self._setup.size > 1))  # A cluster also removes streams without messages in the background.
+        return {"initiated": [each.get("initiated") for each in answers], "files that hold its data": left}
+
+    def restart(self) -> object:
+        self._deployment.restart()
+        return "done"
+
+    def add_stream(self, name: str, replicas: int, max_bytes: int) -> object:
+        self._has_streams = True
+        # The Raft log of a cluster's metadata keeps a stream's configuration until it is compacted.
+        described = {"description": self._secret} if self._setup.size == 1 else {}
+        config = {"name": name, "num_replicas": replicas, "max_bytes": max_bytes, **described}
+        return _summarize(self._ask(f"$JS.API.STREAM.CREATE.{name}", config))
+
+    def delete_stream(self, name: str) -> object:
+        return _summarize(self._ask(f"$JS.API.STREAM.DELETE.{name}"))
+
+    def add_consumer(self, stream: str, name: str, replicas: int) -> object:
+        body = {"stream_name": stream, "config": {"durable_name": name, "num_replicas": replicas}}
+        return _summarize(self._ask(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", body))
+
+    def publish(self, stream: str) -> object:
+        info = self._ask(f"$JS.API.STREAM.INFO.{stream}")
+        if not isinstance(info, dict):
+            return info
+        answer = eventually(lambda: self._ask(stream, self._secret), lambda each: each != "no responders", 5)
+        return answer["seq"] if isinstance(answer, dict) else answer
+
+    def inspect(self) -> object:
+        info, listed = self._ask("$JS.API.INFO"), self._ask("$JS.API.STREAM.LIST")
+        if not isinstance(info, dict) or not isinstance(listed, dict):
+            return _summarize(info), _summarize(listed)
+        usage = {
+            tier: [each["limits"][name] for name in ("max_streams", "max_consumers", "max_storage")]
+            for tier, each in sorted(info.get("tiers", {"": info}).items())
+            if any(each["limits"].values())  # nats-server still lists a tier that was removed, without any limit.
+        }
+        tiers = [f"R{each['config']['num_replicas']}" for each in listed["streams"] or ()]
+        limits = self._limits or {}
+        if "" not in limits and any(tier not in limits for tier in tiers):
+            usage = {}  # nats-server omits an unused tier for each removed tier that still has streams.
+        states = {each["config"]["name"]: each["state"] for each in listed["streams"] or ()}
+        return usage, {name: (each["messages"], each["consumer_count"]) for name, each in sorted(states.items())}
+
+
+def _summarize(answer: object) -> object:
+    return "done" if isinstance(answer, dict) else answer
+
+
+@contextmanager
+def deploy_both(ours: Kind, theirs: Kind, setup: Setup) -> Iterator[tuple[Deployment, Deployment]]:
+    """Start refjs and nats-server in the same set-up."""
+    with ExitStack() as stack:
+        yield Deployment(ours, setup, stack), Deployment(theirs, setup, stack, is_control=True)
+
+
+class Difference(NamedTuple):
+    """The first step of a life with a wrong result."""
+
+    position: int
+    ours: object
+    theirs: object
+
+
+def find_first_difference(deployments: tuple[Deployment, Deployment], life: list[Step]) -> Difference | None:
+    """Play ``life`` on refjs and on nats-server. Data that outlives a purge is wrong even if both keep it."""
+    tenants = [_Tenant(each) for each in deployments]
+    with ThreadPoolExecutor(2) as threads:
+        for position, (name, *arguments) in enumerate(life):
+            ours, theirs = [each.result() for each in [threads.submit(getattr(t, name), *arguments) for t in tenants]]
+            if ours != theirs or (name == "purge" and ours["files that hold its data"]):
+                for tenant in tenants:
+                    tenant.delete()
+                return Difference(position, ours, theirs)
+    return None
