@@ -111,8 +111,11 @@ def _list_tls_choices(site: Site, block: str, *, is_fixed: bool = False) -> Choi
         "connection_rate_limit": [None, 5000],
     }
     if not is_fixed:
-        pins = [None, None, [site.regular.pin], [site.regular.pin, site.stranger.pin]]
-        choices |= {"timeout": [20, 30], "pinned_certs": [*pins, [site.stranger.pin]] if block == "tls" else pins}
+        regular, stranger = site.regular.pin, site.stranger.pin
+        pins = [[regular], [regular, stranger], *([[stranger]] if block == "tls" else [])]
+        # Without ``verify``, a server asks for no certificate, and so its pins admit nobody.
+        choices["+pins"] = [None, None, *[{"pinned_certs": each, "verify": True} for each in pins]]
+        choices["timeout"] = [20, 30]
         choices["verify_and_map"] = [None] * 7 + [True]
     return {f"{block}.{name}": values for name, values in choices.items()}
 
