@@ -49,7 +49,7 @@ from refjs.core.jetstream.consumers.reply_subjects import (
     v1_prefix,
     v2_prefix,
 )
-from refjs.core.jetstream.streams.read_gate import ReadGate
+from refjs.core.jetstream.read_gate import ReadGate
 from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.core.engine.timers import Timer
+from refjs.core.jetstream.read_gate import EXPIRY
 from refjs.core.jetstream.streams.expiring_entries import make_expire_entry
 from refjs.core.jetstream.streams.incremental import SweptStream, next_expire_timestamp
-from refjs.core.jetstream.streams.read_gate import EXPIRY
 from refjs.core.stream.search import first_seq_since_time
 from refjs.core.types.units import MILLISECOND, Nanos, Seq
 

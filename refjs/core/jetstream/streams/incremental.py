@@ -32,8 +32,8 @@ from refjs.core.consumer.consumer import patterns_of
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.consumers.acks import Answer
+from refjs.core.jetstream.read_gate import PURGE, UPDATE
 from refjs.core.jetstream.streams.group_restore import RestoringGroup
-from refjs.core.jetstream.streams.read_gate import PURGE, UPDATE
 from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import final
 
+from refjs.core.jetstream.read_gate import ROLLUP
 from refjs.core.jetstream.streams.incremental import SweptStream
-from refjs.core.jetstream.streams.read_gate import ROLLUP
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.storage.log import Log
 from refjs.core.stream.entries import Purge

@@ -19,6 +19,7 @@ from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
+from refjs.core.jetstream.read_gate import UPDATE, ReadGate
 from refjs.core.jetstream.streams import atomic_batches
 from refjs.core.jetstream.streams.admission import (
     check_file_message_size,
@@ -40,7 +41,6 @@ from refjs.core.jetstream.streams.incremental import SweptStream, delete_consume
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
 from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
-from refjs.core.jetstream.streams.read_gate import UPDATE, ReadGate
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
