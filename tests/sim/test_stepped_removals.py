@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 
 from refjs.core.cluster.events import PeerLost
-from refjs.core.jetstream.streams.read_gate import ReadGate
+from refjs.core.jetstream.read_gate import ReadGate
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from refjs.core.wire import headers
 from sim import SCENARIOS, Plan, run

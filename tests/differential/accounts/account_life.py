@@ -50,9 +50,8 @@ class Setup(NamedTuple):
 SETUPS: Final = [Setup(*each) for each in product((True, False), (1, 3))]
 
 
-def _draw_limits(rng: Random, *, is_tiered: bool) -> dict[str, Any]:
+def _draw_limits(rng: Random, tiers: tuple[str, ...]) -> dict[str, Any]:
     """Return the limits by tier. The tier "" covers all replica counts, and no tier at all disables JetStream."""
-    tiers = rng.choice([("R1",), ("R1", "R3"), ("R1", "R3"), ("R3",), ()] if is_tiered else [("",)] * 4 + [()])
     choices = {"streams": (-1, -1, 1, 2), "consumer": (-1, 1, 2, 3), "disk_storage": (-1, -1, 4 * _MEGABYTE)}
     return {tier: {name: rng.choice(values) for name, values in choices.items()} for tier in tiers}
 
@@ -68,17 +67,23 @@ def _draw_use(rng: Random, setup: Setup) -> list[Step]:
 def draw_life(setup: Setup, seed: int) -> list[Step]:
     """Return the steps of one life. It ends with a purge, after which the account is pushed again."""
     rng = Random(seed)
-    # nats-server refuses every publish after an account has switched to or from tiers (docs/lists/nats-server-bugs.md).
-    is_tiered = setup.is_operated and rng.random() < 0.6
-    steps: list[Step] = [("push", _draw_limits(rng, is_tiered=is_tiered)), *_draw_use(rng, setup)]
-    events = ["use", "use", "push", "push", "delete", "purge"]
-    events += ["expire"] * setup.is_operated + ["restart"] * (setup.size == 1)
+    # A life keeps its tiers, except for a moment while the account is in use. Otherwise, nats-server refuses every
+    # publish or does not recover the streams (docs/lists).
+    tiers = rng.choice([("",), ("",), ("R1",), ("R1", "R3"), ("R1", "R3")]) if setup.is_operated else ("",)
+    steps: list[Step] = [("push", _draw_limits(rng, tiers)), *_draw_use(rng, setup)]
+    events = ["use", "use", "push", "push", "disable", "delete", "purge"]
+    events += ["expire"] * setup.is_operated + ["restart"] * (setup.size == 1) + ["remove a tier"] * (tiers != ("",))
     for event in [*rng.choices(events, k=rng.randint(1, 5)), rng.choice(("delete", "push", "use"))]:
         if event == "use":
             steps += _draw_use(rng, setup)
+        elif event == "remove a tier":
+            whole: Step = ("push", _draw_limits(rng, tiers))
+            part = _draw_limits(rng, (rng.choice(("R1", "R3")),))
+            steps += [whole, ("push", part), ("inspect",), ("publish", "S"), whole, ("publish", "S")]
+        elif event in ("push", "disable"):
+            steps += [("push", _draw_limits(rng, tiers if event == "push" else ())), ("inspect",), ("publish", "S")]
         else:
-            steps += [("push", _draw_limits(rng, is_tiered=is_tiered)) if event == "push" else (event,), ("inspect",)]
-            steps += [("publish", "S")] * (event == "push")
+            steps += [(event,), ("inspect",)]
     return [*steps, ("purge",), ("push", {"": {}}), ("inspect",), ("delete",)]
 
 
@@ -168,7 +173,7 @@ class _Tenant:
         self._name = self._key.public if self._setup.is_operated else f"T{next(_NUMBERS)}"
         self._secret = f"the secret of {self._name}."
         self._turn = count()
-        self._was_removed = self._has_streams = False
+        self._was_removed = self._has_streams = self._is_expired = self._was_purged_while_expired = False
         self._limits: dict[str, Any] | None = None
 
     def _ask_as_system(self, subject: str, body: str = "", responses: int = 1) -> list[dict[str, Any]]:
@@ -194,12 +199,13 @@ class _Tenant:
     def push(self, limits: dict[str, Any], expires: int = 0) -> object:
         deployment, had_jetstream, self._limits = self._deployment, bool(self._limits), limits
         answer = self._upload_jwt(limits, expires) if self._setup.is_operated else self._write_to_file(limits)
-        # nats-server needs a restart in two cases (docs/lists/nats-server-bugs.md).
-        is_stale = self._was_removed and not self._setup.is_operated
+        # nats-server needs a restart in these cases (docs/lists/nats-server-bugs.md).
+        is_stale = self._was_purged_while_expired or (self._was_removed and not self._setup.is_operated)
         is_offline = self._setup.size > 1 and self._has_streams and bool(limits) and not had_jetstream
         if deployment.is_control and (is_stale or is_offline):
             deployment.restart()
-        self._was_removed = False
+        self._was_removed = self._was_purged_while_expired = False
+        self._is_expired = expires > 0
         return answer
 
     def _write_to_file(self, limits: dict[str, Any]) -> object:
@@ -230,6 +236,7 @@ class _Tenant:
     def purge(self) -> object:
         answers = self._ask_as_system(f"$JS.API.ACCOUNT.PURGE.{self._name}")
         self._has_streams = False
+        self._was_purged_while_expired |= self._is_expired and self._setup.size == 1
         left = eventually(lambda: self._deployment.list_files_with(self._secret.encode()), lambda paths: not paths, 10)
         time.sleep(0.3 * (self._setup.size > 1))  # A cluster also removes streams without messages in the background.
         return {"initiated": [each.get("initiated") for each in answers], "files that hold its data": left}
@@ -260,7 +267,11 @@ class _Tenant:
         return answer["seq"] if isinstance(answer, dict) else answer
 
     def inspect(self) -> object:
-        info, listed = self._ask("$JS.API.INFO"), self._ask("$JS.API.STREAM.LIST")
+        def is_complete(page: Any) -> bool:  # noqa: ANN401 - JSON. After a restart, streams need time for elections.
+            return not isinstance(page, dict) or not (page.get("missing") or page.get("offline"))
+
+        listed = eventually(lambda: self._ask("$JS.API.STREAM.LIST"), is_complete, _PATIENCE)
+        info = self._ask("$JS.API.INFO")
         if not isinstance(info, dict) or not isinstance(listed, dict):
             return _summarize(info), _summarize(listed)
         usage = {

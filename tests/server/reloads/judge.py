@@ -97,7 +97,10 @@ class _Visit:
             said |= {"nkey": site.user.public, "sig": signature}
         elif user:
             said |= {"user": user, "pass": password, "auth_token": password}
-        peer.exchange(b"CONNECT %b\r\n%b" % (json.dumps(said).encode(), b"SUB reply 9\r\n" * (port == "client")))
+        peer.write(b"CONNECT %b\r\n" % json.dumps(said).encode())
+        if port == "leaf":
+            peer.read_until(b"\r\n")  # A leaf node may send nothing else until the hub has accepted it.
+        peer.exchange(b"SUB reply 9\r\n" if port == "client" else b"")
         return peer
 
     def connect_early_peers(self) -> None:
