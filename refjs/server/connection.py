@@ -133,8 +133,9 @@ class SocketConnection(asyncio.Protocol):
             self._start_write_deadline_timer()
 
     def close_if_not_pinned(self, tls: TlsConfig | None) -> None:
-        """Close an accepted TLS connection if ``tls`` pins certificates, but not the peer's (CFG-RLD-010)."""
-        if tls is not None and tls.pinned_certs and self._layer and self._layer.has_unpinned_peer(tls.pinned_certs):
+        """Close an accepted connection if ``tls`` pins certificates, and the peer has none of them (CFG-RLD-010)."""
+        pins = frozenset[str]() if tls is None else tls.pinned_certs
+        if pins and (self._layer is None or self._layer.has_unpinned_peer(pins)):
             self.close("TLS Handshake Failure")
 
     def _mark_closing(self, reason: str) -> None:
