@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from typing import TypeAlias
 
 import pytest
@@ -64,6 +64,30 @@ def test_consumer_counts_in_the_tier_of_its_own_replica_count(kind: Kind) -> Non
 
         answers = [create(name, replicas) for name, replicas in zip("ABCDEFG", (1, 1, 3, 1, 1, 0, 2), strict=True)]
         assert answers == ["created"] * 4 + [10026, 10026, 10120]
+
+
+@pytest.mark.req("CLU-ACC-004", "CFG-JS-003")
+@BOTH
+def test_lowered_limits_apply_to_existing_streams(kind: Kind) -> None:
+    """A repeated create fails if the other streams fill the limit, and a stream without a tier stores nothing."""
+    realm, user, no_limits = Realm(), user_key(), dict.fromkeys(JETSTREAM, 0)
+    account = realm.account({**no_limits, "tiered_limits": {"R1": JETSTREAM}})
+    with kind(config=realm.config(FULL)) as server, ExitStack() as stack:
+        system, client = (
+            stack.enter_context(closing(Session(server.port, user, jwt=user_token(user, each))))
+            for each in (realm.system, account)
+        )
+        for name in "ST":
+            assert "config" in client.json(f"$JS.API.STREAM.CREATE.{name}", {"name": name}, 30)
+
+        def push(tier: str, **limits: int) -> None:
+            jwt = realm.jwt(account, {**no_limits, "tiered_limits": {tier: JETSTREAM | limits}})
+            assert system.ask("$SYS.REQ.CLAIMS.UPDATE", jwt, seconds=30)
+
+        push("R1", streams=1)
+        assert client.json("$JS.API.STREAM.CREATE.S", {"name": "S"}, 30)["error"]["err_code"] == 10027
+        push("R3")
+        assert client.json("S", "message", 30)["error"]["err_code"] == 10120
 
 
 @pytest.mark.req("STR-API-012", "LEAF-PRM-004")

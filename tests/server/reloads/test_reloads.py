@@ -56,7 +56,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Site:
 
 @pytest.mark.req("CFG-RLD-002", "CFG-RLD-010")
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2, 9, 11])
+@pytest.mark.parametrize("seed", [0, 12, 26, 50, 150])
 def test_reloaded_server_equals_a_restarted_one(site: Site, seed: int) -> None:
     """Clients, routes, leaf nodes and monitors observe the same, even if they connected before the reload."""
     pair = draw_pair(site, seed)
@@ -106,7 +106,7 @@ def test_generator_changes_every_setting_that_a_reload_accepts(site: Site) -> No
     exempt = [pattern for patterns in _NOT_DRAWN.values() for pattern in patterns]
     assert [pattern for pattern in exempt if not any(fnmatchcase(path, pattern) for path in missing)] == []
     missing = {path for path in missing if not any(fnmatchcase(path, pattern) for pattern in exempt)}
-    for seed in range(200):
+    for seed in range(1000):
         first, second = (list(_list_values(each)) for each in draw_pair(site, seed).options)
         for path in missing & dict(first).keys() & dict(second).keys():
             if [value for at, value in first if at == path] != [value for at, value in second if at == path]:
