@@ -110,6 +110,11 @@ class _Visit:
             if name not in self._early or self._early[name].closed:
                 self._early[name] = self._log_in(user, user, port=port)
 
+    async def rename_route_peer(self) -> None:
+        """Give the other server the new cluster name too, because it has adopted the old one."""
+        if self.options.cluster and (peer := self._neighbours["peer"]).options.cluster:
+            peer.reload(replace(peer.options, cluster=replace(peer.options.cluster, name=self.options.cluster.name)))
+
     def reconnect_closed_peers(self) -> None:
         """Let the peers that the reload has closed connect again, as client libraries do."""
         for peer in self._early.values():
@@ -282,6 +287,7 @@ def _observe_server(site: Site, loop: Loop, first: Settings, second: Settings | 
             error = loop.call(running.reload_config(visit.server, site.flags(), asyncio.Lock()))
             if error:
                 return {"the reload's error": error}
+            loop.call(visit.rename_route_peer())
             visit.reconnect_closed_peers()
         return visit.observe()
 
