@@ -208,7 +208,8 @@ class _Visit:
         steps = [client.exchange(subscribe), importer.exchange(subscribe)]
         steps += [client.exchange(publish), importer.exchange(publish), client.exchange()]
         lines = [
-            [each.split()[:2] if b"MSG" in each else each[:60].partition(b"{")[0] for each in step] for step in steps
+            [each.split()[:2] if each.startswith((b"MSG", b"HMSG")) else each[:60].partition(b"{")[0] for each in step]
+            for step in steps
         ]
         self.seen[f"{age} clients"] = lines, client.closed, importer.closed
         self._note(f"{age} user", client.request("$SYS.REQ.USER.INFO"))
