@@ -10,10 +10,11 @@ from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 from refjs.server.layers import tls
+from refjs.server.layers.listener_tls import load_tls_settings
 from refjs.server.listen import StartError
 from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
-from refjs.server.options import Limits, ServerOptions, TlsConfig
+from refjs.server.options import Limits, ServerOptions
 
 _NO_MONITORING: Final = "Can't start monitoring: "
 
@@ -32,10 +33,10 @@ def load_listener_tls(options: ServerOptions) -> ListenerTls:
     """Read the certificates of all listeners. Raise ``StartError`` if one is invalid."""
     websocket, leafnodes, cluster = options.websocket, options.leafnodes, options.cluster
     return ListenerTls(
-        _load(options.tls),
-        _load(websocket.tls) if websocket and websocket.port else None,
-        _load(leafnodes.tls) if leafnodes and leafnodes.port else None,
-        _load(replace(cluster.tls, verify=True)) if cluster and cluster.port and cluster.tls else None,
+        load_tls_settings(options.tls),
+        load_tls_settings(websocket.tls) if websocket and websocket.port else None,
+        load_tls_settings(leafnodes.tls) if leafnodes and leafnodes.port else None,
+        load_tls_settings(replace(cluster.tls, verify=True)) if cluster and cluster.port and cluster.tls else None,
         _load_monitor_tls(options) if options.monitor.tls_port and not options.monitor.port else None,
     )
 
@@ -44,15 +45,7 @@ def _load_monitor_tls(options: ServerOptions) -> tls.TlsSettings | None:
     """Load the client listener's certificate for HTTPS, which asks for no client certificate (CFG-TOP-009)."""
     if options.tls is None:
         raise StartError(f"{_NO_MONITORING}TLS cert and key required for HTTPS")
-    return _load(replace(options.tls, verify=False, verify_and_map=False), _NO_MONITORING)
-
-
-def _load(config: TlsConfig | None, error_prefix: str = "") -> tls.TlsSettings | None:
-    """Load a ``tls`` block, if there is one. OpenSSL is imported only then."""
-    try:
-        return tls.TlsSettings(config) if config is not None else None
-    except tls.TlsConfigError as error:
-        raise StartError(f"{error_prefix}{error}") from error
+    return load_tls_settings(replace(options.tls, verify=False, verify_and_map=False), _NO_MONITORING)
 
 
 @final

@@ -1,0 +1,15 @@
+"""Builds a listener's TLS settings. OpenSSL is loaded only if a listener is configured for TLS."""
+
+from __future__ import annotations
+
+from refjs.server.layers import tls
+from refjs.server.listen import StartError
+from refjs.server.options import TlsConfig
+
+
+def load_tls_settings(config: TlsConfig | None, error_prefix: str = "") -> tls.TlsSettings | None:
+    """Return the settings for a listener's ``tls`` block, if any. Raise ``StartError`` if the block is invalid."""
+    try:
+        return tls.TlsSettings(config) if config is not None else None
+    except tls.TlsConfigError as error:
+        raise StartError(f"{error_prefix}{error}") from error
