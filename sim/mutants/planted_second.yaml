@@ -160,8 +160,8 @@
 # further message until another event wakes the consumer.
 - name: a removed pending message does not wake its consumer
   story: A consumer that max_ack_pending blocks does not resume when the stream removes an unacknowledged message.
-  module: refjs.core.jetstream.streams.stream_host
-  function: StreamHost._publish_terminated
+  module: refjs.core.jetstream.streams.stream_reports
+  function: publish_terminated
   sound: host.wake()
   faulty: pass
 # A message is delivered twice, and the consumer is then restored from a checkpoint or snapshot. The next delivery has

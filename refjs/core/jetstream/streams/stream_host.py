@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, assert_never, final
+from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
+from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import apply_entry_and_notify
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
+from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
@@ -40,11 +42,11 @@ from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_resto
 from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
-from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
+from refjs.core.jetstream.streams.stream_reports import build_stream_info, encode_unstored_ack, publish_terminated
 from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
 from refjs.core.replica.entries import (
     Adopt,
@@ -66,13 +68,12 @@ from refjs.core.replica.outcomes import (
     ConsumerMade,
     GroupOutcome,
     PublishOutcomes,
-    is_rollup,
     list_rollup_purges,
 )
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.log import Log
-from refjs.core.stream import copying
+from refjs.core.stream import copying, counter
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import (
     Configure,
@@ -103,6 +104,7 @@ from refjs.core.wire import headers
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
 _EXPECTED_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
+_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 
 
 @final
@@ -464,13 +466,7 @@ class StreamHost(SweptStream):
 
     def info(self) -> StreamInfo:
         """Return the stream's configuration and state for an API response (STR-INF-001)."""
-        state = self.replica.stream.state()
-        state.consumer_count = sum(not consumer.config.direct for consumer in self.replica.consumers.values())
-        config = self.replica.stream.config
-        if not self.leading and self.engine.cluster_view.leaderless(self.assignment):
-            # The replica gets an updated configuration only through a leader, so the metadata may have a newer one.
-            config = decode_stream_config(self.assignment.config)
-        info = StreamInfo(config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info())
+        info = build_stream_info(self.engine, self.replica, self.assignment, is_leader=self.leading)
         self._sources.add_status_to_info(info)
         return info
 
@@ -584,7 +580,7 @@ class StreamHost(SweptStream):
         if isinstance(outcome, (Skipped, BatchStored)):
             self._rollups.add(list_rollup_purges(outcome), self.log)  # The loop in ``drain`` applies the purges.
         if self.replica.terminated:
-            self._publish_terminated(entry, outcome)
+            publish_terminated(self.replica, self.consumers, entry, outcome)
         if self._answers:
             answer = self._answers.pop(index, None)
             if answer is not None:
@@ -708,13 +704,92 @@ class StreamHost(SweptStream):
                 self.fast_batches.close()
         self._expiry.schedule_next_expiry()
 
-    def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
-        """Publish an advisory for each pending delivery whose message was removed, except by a purge (CON-PRG-004)."""
-        purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or is_rollup(outcome)
-        for name, ended in self.replica.terminated:
-            host = self.consumers.get(name)
-            if host is not None:
-                host.wake()
-                if ended is not None and not purged:
-                    host.on_pending_message_removed(ended)
-        self.replica.terminated.clear()
+
+@final
+class PublishBuffer:
+    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
+
+    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
+        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
+        self._row_ends = row_ends
+        self._router = router
+        self._propose = propose
+        self._messages: list[Publish] = []
+        self._publishers: list[Subject] = []
+        """The reply subject of each buffered message."""
+
+    def add(self, message: Publish, publisher: Subject) -> None:
+        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
+        if not self._messages:
+            self._router.defer_proposal(self._propose_buffered_messages)
+        self._messages.append(message)
+        self._publishers.append(publisher)
+
+    def forget(self) -> None:
+        """Discard the buffered messages, for example because this server is no longer the leader."""
+        self._messages, self._publishers = [], []
+
+    def _propose_buffered_messages(self) -> None:
+        messages, publishers = self._messages, self._publishers
+        self.forget()
+        if len(messages) == 1:
+            self._propose(messages[0], publishers)
+        elif messages:
+            begin = 0
+            for end in self._row_ends(messages):
+                row = messages[begin:end]
+                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
+                begin = end
+
+
+@final
+class PubAcks:
+    """Sends the publish acks for one stream."""
+
+    def __init__(self, engine: Engine, account: Account, name: str) -> None:
+        self._router = engine.router
+        self._account = account
+        self._name = name
+        self.prefix = answers.pub_ack_prefix(name, engine.options.domain)
+        self._awaited: dict[int, list[Subject]] = {}
+
+    def expect(self, index: int, replies: list[Subject]) -> None:
+        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
+        self._awaited[index] = replies
+
+    def forget(self) -> None:
+        """Discard all pending publish acks, because another server is now the leader."""
+        self._awaited.clear()
+
+    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
+        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
+        publishers = self._awaited.get(index)
+        if publishers is not None:
+            del self._awaited[index]
+        return publishers
+
+    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
+        if not self._awaited:
+            return
+        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
+            if reply:
+                self.send(reply, each, is_counter=is_counter)
+
+    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send an ack or an error to one publisher."""
+        if isinstance(outcome, Stored):
+            message = outcome.message
+            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
+            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
+        elif body := encode_unstored_ack(self._name, self.prefix, outcome):
+            self.send_raw(reply, body)
+
+    def send_error(self, reply: Subject, error: ApiError) -> None:
+        """Send a publisher the error that explains why its message was not stored."""
+        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
+
+    def send_raw(self, reply: Subject, body: bytes) -> None:
+        """Send ``body`` to a publisher."""
+        self._router.post(self._account, reply, b"", 0, body)
