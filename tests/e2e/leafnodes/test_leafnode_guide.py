@@ -15,7 +15,7 @@ GUIDE = sections("run-the-server/leaf-nodes.md")
 
 def configurations() -> list[str]:
     """Return the configurations of the guide, on free ports and with stores of their own."""
-    blocks = [block for block in re.findall(r"```\n(.*?)```", GUIDE, re.DOTALL) if "listen:" in block]
+    blocks = [block for block in re.findall(r"```\w*\n(.*?)```", GUIDE, re.DOTALL) if "listen:" in block]
     free = [re.sub(r'listen: "127\.0\.0\.1:\d+"', 'listen: "127.0.0.1:-1"', block) for block in blocks]
     return [re.sub(r"jetstream: \{(domain: \w+)\}", r'jetstream: {\1, store_dir: "STORE"}', block) for block in free]
 

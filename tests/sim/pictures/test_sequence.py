@@ -126,5 +126,5 @@ def test_inline_report_is_one_sandboxed_frame() -> None:
 
     ((tag, attributes),) = tags
     assert (tag, attributes["sandbox"], attributes["srcdoc"]) == ("iframe", "allow-scripts", report.page)
-    assert "<title>partition_leader, seed 1</title>" in report.page
+    assert " (partition_leader, seed 1)</title>" in report.page
     assert "Jupyter" in repr(report)
