@@ -300,7 +300,7 @@ def test_models_command_is_not_shadowed_by_a_local_models_module(tmp_path: Path)
         command = [sys.executable, "-m", *words, "--help"]
         ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
         assert (ran.returncode, ran.stderr) == (0, "")
-        assert "example: refjs models --json" in ran.stdout
+        assert "examples:\n  refjs models --json" in ran.stdout
 
 
 def test_command_error_names_the_missing_extra() -> None:

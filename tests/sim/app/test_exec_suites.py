@@ -122,7 +122,7 @@ def test_slow_server_delays_a_publish_and_loses_nothing(
 @pytest.mark.usefixtures("reconnects")
 def test_interrupt_prints_the_failures_so_far(capsys: pytest.CaptureFixture[str]) -> None:
     """The fourth run interrupts the search, after two seeds."""
-    interrupt = f"run == 3 and (os.kill({os.getpid()}, {signal.SIGINT:d}), time.sleep(30))"
+    interrupt = f"run == 3 and (os.kill({os.getpid()}, {signal.SIGTERM:d}), time.sleep(30))"
     assert main(["sim", "app", *run_suite(f"{interrupt}; report('idle', is_connected(0.5))")]) == 130
     assert "failed: 1 of 2 tests failed under faults in 2 seeds" in capsys.readouterr().out
     assert Path("refjs-plan-1.yaml").exists()
