@@ -12,7 +12,6 @@ from typing import Final
 import msgspec
 from rich.text import Text
 
-from refjs.core.types.guarantee import ON_NATS_SERVER
 from refjs.support.budget import Budget
 from refjs.support.lazy_names import missing_extra_message
 from refjs.support.terminal import Progress, escape_control_chars, make_console
@@ -22,7 +21,7 @@ from sim.bad_input import BadInputError
 from sim.checkers.headline import describe_result
 from sim.checkers.verdict import Exit, Kind
 from sim.commands.plan_commands import plan_with_result
-from sim.commands.verdict_table import format_result_json, print_headline
+from sim.commands.verdict_table import describe_used_guarantees, format_result_json, print_headline
 from sim.limits import INT64_MAX
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.custom import load_application
@@ -117,10 +116,8 @@ def _print_success(args: Namespace, passed: int, seen: Observations) -> int:
         print(escape_control_chars(f"  With {format_count(len(seeds), 'seed')}, such as {seeds[0]}, {remark}."))
     if len(seen.remarks) > _REMARKS_MAX:
         print(f"  --json lists {format_count(len(seen.remarks) - _REMARKS_MAX, 'more remark')}.")
-    if used:
-        print("It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:")
-    for each in used:
-        print(f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}")
+    for line in describe_used_guarantees(used):
+        print(line)
     return Exit.OK
 
 

@@ -10,14 +10,14 @@ from typing import Final
 
 import msgspec
 
-from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
+from refjs.core.types.guarantee import Guarantee
 from refjs.support.budget import Budget
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Exit, Kind
-from sim.commands.verdict_table import print_headline
+from sim.commands.verdict_table import describe_used_guarantees, print_headline
 from sim.programs.findings import Finding, Findings
 from sim.programs.plan import FaultKind, Level, load_program_plan
 from sim.programs.search import SHRUNK_MAX, ProgramSearch
@@ -156,11 +156,8 @@ def _describe_seeds(args: Namespace, finding: Finding) -> str:
 def _list_remarks(args: Namespace, seen: Findings, kind: Kind | None) -> list[str]:
     left_out = [f"{test}: {cause}" for test, cause in seen.left_out.items()]
     lines = _format_list("These tests also fail without faults, and were not judged:", left_out)
-    if kind is Kind.OK and seen.used_guarantees:
-        lines.append("It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:")
-        lines += [
-            f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}" for each in sorted(seen.used_guarantees)
-        ]
+    if kind is Kind.OK:
+        lines += describe_used_guarantees(seen.used_guarantees)
     if kind in (Kind.SAFETY, Kind.LIVENESS) and not args.plan:
         has_tests = seen.count_judged_tests() > 0
         lines += ["", _MILDER] if has_tests and args.level is None else []

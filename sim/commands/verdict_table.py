@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -9,6 +10,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
 from refjs.support.terminal import escape_control_chars
 from sim.checkers.headline import describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
@@ -29,6 +31,13 @@ def print_headline(console: Console, kind: Kind, headline: str) -> None:
     word, colon, rest = escape_control_chars(headline).partition(":")
     color = "yellow" if word == "inconclusive" else COLORS[kind]
     console.print(Text.assemble((word, color), colon, rest), soft_wrap=True)
+
+
+def describe_used_guarantees(used: Collection[Guarantee]) -> list[str]:
+    """Return the lines that name the guarantees of refjs from which a passing application may have profited."""
+    options = [f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}" for each in sorted(used)]
+    advice = "It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:"
+    return [advice, *options] if options else []
 
 
 def print_verdict(console: Console, result: CheckResult, *, verbose: bool = False) -> None:
