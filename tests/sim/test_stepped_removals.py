@@ -1,4 +1,4 @@
-"""No client reads a message that a removal in steps has already condemned."""
+"""No client reads a message that an unfinished purge, expiry or limit is about to remove."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def judge() -> Iterator[SteppedRemovals]:
 def test_reads_during_a_removal_wait_for_its_last_step(
     begin: Callable[[int], tuple[_Scene, int]], judge: SteppedRemovals
 ) -> None:
-    """The judge sees no condemned message, the removal finishes, and every read gets a response."""
+    """The judge sees no such message, the removal finishes, and every read gets a response."""
     scene, left = begin(1)
     inboxes = scene.read_for_a_while(Random(1), 40)
 

@@ -95,7 +95,7 @@ def _open_socks_tunnel(sock: socket.socket, address: Address, login: list[bytes]
     sock.sendall(b"\x05\x01\x00" + host + address[1].to_bytes(2))
     _, status, _, kind = _read_exactly(sock, 4)
     if status:
-        raise ConnectionRefusedError(0, f"the SOCKS proxy did not reach it (status {status})")
+        raise ConnectionRefusedError(0, f"the SOCKS proxy could not connect to the server (status {status})")
     _read_exactly(sock, (_SOCKS_ADDRESS_SIZES.get(kind) or _read_exactly(sock, 1)[0]) + 2)
 
 

@@ -102,7 +102,7 @@ def explain_redeliveries(consumer: ConsumerFacts, history: list[Decision]) -> li
     if consumer.unacked is None and (sample.is_rate or "acked" not in causes) and sample.exceeds_timeouts:
         said = f"Clients send naks to consumer {name}, and a nak causes a redelivery."
         said += " `backoff` does not apply to a nak." if consumer.config.backoff else ""
-        seen += f" An ack wait of {wait} cannot explain so many"
+        seen += f" An ack wait of {wait} cannot cause that many redeliveries"
         seen += "." if sample.is_rate else ", unless it was shorter before."
         level = Severity.WARNING if is_wasteful and sample.is_rate else None
         change = advice_for_nak(consumer.config)

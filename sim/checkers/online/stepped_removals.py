@@ -1,4 +1,4 @@
-"""Asserts that no client reads a message that a removal in steps has already condemned (STR-LIM-015).
+"""Asserts that no client reads a message that an unfinished purge, expiry or limit is about to remove (STR-LIM-015).
 
 The judge knows nothing of how the server makes readers wait. It watches what each stream's leader proposes, applies and
 sends. It wraps methods of the core, so it needs the uncompiled core, as the small sizes do.
