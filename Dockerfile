@@ -1,4 +1,4 @@
-# An image that replaces the official `nats` image. See docs/run-the-server/README.md.
+# An image that replaces the official `nats` image. See docs/run-the-server/docker.md.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build
@@ -29,6 +29,6 @@ RUN chmod 755 /usr/local/bin/docker-entrypoint.sh \
 # A new named volume takes its mode from the image, so these are writable for any `user:`.
 RUN install -d -m 1777 /data /data/jetstream /datastore /jetstream /nats /store /tmp/nats /tmp/nats/jetstream \
     /var/lib/nats /var/log/nats /var/run/nats
-USER 10001:10001
+# There is no USER, as in the official image. The Helm chart sets no fsGroup, so only root can write to its volumes.
 EXPOSE 4222 8222 6222
 ENTRYPOINT ["docker-entrypoint.sh"]

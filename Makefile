@@ -13,7 +13,7 @@ QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/
 RERUNS := $(if $(CI),--max-suite-reruns=5)
 
 .PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check lists bench wheel compiled \
-	determinism nightly search mutants jupyter notebooks package-check readme-check constraints clean
+	determinism nightly search mutants jupyter notebooks package-check image-check readme-check constraints clean
 .DEFAULT_GOAL := help
 
 help: ## | list the targets
@@ -83,6 +83,9 @@ notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current;
 
 package-check: $(CURRENT) ## | build the package, install it into new environments and use it there
 	@$(BIN)/python -m pytest -v -m slow tests/release/package
+
+image-check: $(CURRENT) ## | build the Dockerfile with Buildah and run the image; needs root, buildah, mmdebstrap and iproute2
+	@$(BIN)/python -m pytest -v -rs -m slow tests/release/test_image.py
 
 readme-check: $(CURRENT) ## | run the README's commands in a fresh clone on a bare machine; SKIP="make test" omits one
 	@$(BIN)/python -m tests.tools.readme_commands $(if $(SKIP),--skip "$(SKIP)")
