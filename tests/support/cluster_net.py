@@ -190,6 +190,8 @@ class ClusterNet(VirtualCluster):
         self.loss_ppm = 0
         self.twice_ppm = 0
         self.jitter: Nanos = 0
+        self.latency = LATENCY
+        """The time that a message takes from one server to another, without the jitter."""
         self.loses: Loses = lambda _source, _target, _message: False
         self.cut: set[tuple[str, str]] = set()
         self.failing: dict[str, Disk] = {}
@@ -279,13 +281,13 @@ class ClusterNet(VirtualCluster):
         if (source, target) in self.cut or self.loses(source, target, message):
             return
         if not isinstance(message, GroupMessage):
-            arrival = max(self.now + LATENCY, self._arrival.get((source, target), 0))
+            arrival = max(self.now + self.latency, self._arrival.get((source, target), 0))
             self._arrival[source, target] = arrival
             self._call_later(arrival - self.now, self._make_event_delivery_task(target, PeerReceived(message)))
         elif self._rng.below(MILLION) >= self.loss_ppm:
             for _ in range(2 if self._rng.below(MILLION) < self.twice_ppm else 1):
                 self._call_later(
-                    LATENCY + self._rng.below(self.jitter + 1),
+                    self.latency + self._rng.below(self.jitter + 1),
                     self._make_event_delivery_task(target, PeerReceived(message)),
                 )
 

@@ -30,7 +30,7 @@ from refjs.core.cluster.replica_work import Topic
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Unreadable
 from refjs.core.types.log_line import Level
@@ -140,6 +140,7 @@ class GroupCompaction:
             return
         if work.sources:
             snapshot_download.drop_unused_snapshots(group, logs.now)
+            snapshot_download.send_snapshot_parts(logs, group, host)
         snapshot_download.start_or_retry_download(logs, group, host)
         if group.state_health is ReplicaHealth.BROKEN and not group.has_other_voters():
             work.is_due = True
@@ -293,10 +294,7 @@ def _abort_snapshot_transfers(group: Group) -> None:
 def _dispatch_replica_note(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Pass a note to the module that owns its topic. A note of an unknown topic is ignored."""
     if note.topic == Topic.PART_REQUEST:
-        try:
-            snapshot_download.send_snapshot_part(logs, group, host, note)
-        except UnreadableMessage as error:  # The follower repeats its request.
-            host.engine.hooks.await_message(error)
+        snapshot_download.record_part_request(logs, group, host, note)
     elif note.topic == Topic.PART:
         snapshot_download.receive_snapshot_part(logs, group, host, note)
     elif note.topic == Topic.BODY_REQUEST:

@@ -6,6 +6,7 @@ from enum import IntEnum, unique
 from typing import Final, NamedTuple, final
 
 from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.part_window import PartWindow
 from refjs.core.raft.messages import Entry, InstallSnapshot
 from refjs.core.replica.snapshot_parts import SnapshotBuilder, SnapshotSource
 from refjs.core.stream.store import MessageStore
@@ -68,12 +69,14 @@ class ReplicaWork:
     def __init__(self) -> None:
         self.is_due = False
         self.has_more = False
-        """Whether a repair has another step to do in the next turn."""
+        """Whether a transfer or a repair has another step to do in the next turn."""
         self.notes: list[ReplicaNote] = []
 
         # Catching up: see ``cluster.snapshot_download``.
         self.sources: dict[int, tuple[SnapshotSource, Nanos]] = {}
         """The leader's snapshots by Raft index, each with the time at which it was last read."""
+        self.windows: dict[ServerId, PartWindow] = {}
+        """The parts that the leader has in flight to each follower."""
         self.wants_source = False
         """Whether a follower is known to wait for the next snapshot."""
         self.has_announced = False

@@ -13,6 +13,7 @@ from typing import Final
 from refjs.core.cluster.group import Group
 from refjs.core.cluster.logs import ClusterLogs
 from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.part_window import PartWindow
 from refjs.core.cluster.recovery.damaged_logs import read_surviving_bodies
 from refjs.core.cluster.recovery.message_repair import read_body_or_repair
 from refjs.core.cluster.replica_health import ReplicaHealth
@@ -21,11 +22,11 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.follower import needs_snapshot
 from refjs.core.raft.messages import InstallSnapshot, Snapshot
 from refjs.core.replica.snapshot_parts import Position, SnapshotBuilder, SnapshotSource
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.log_line import Level
-from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 
 _PATIENCE_MIN: Final[Nanos] = SECOND
 _PATIENCE_MAX: Final[Nanos] = 8 * SECOND
@@ -55,8 +56,8 @@ def _create_snapshot_source(logs: ClusterLogs, group: Group, host: StreamHost) -
         group.stream_body_store.segments.usage.prevent_deletion()
 
 
-def send_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
-    """Answer a follower's request for the next part of a snapshot."""
+def record_part_request(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Record which part of a snapshot a follower needs next. ``send_snapshot_parts`` answers the request."""
     raft, work = group.raft, group.work
     term, index, held, seq, offset = Reader(note.body).u64s()
     if term != raft.term or index not in raft.snapshots_in_flight() or group.state_health is ReplicaHealth.BROKEN:
@@ -68,14 +69,48 @@ def send_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: 
         raft.cancel_snapshot(index)
         group.schedule_processing()
         return
-    source, config = work.sources[index][0], raft.state.config
-    work.sources[index] = source, logs.now
-    size, writer = config.snapshot_part * config.snapshot_window, Writer()
-    writer.blob(note.body)
-    writer.write_raw_bytes(
-        source.read_part(Position(held, seq, offset), size, partial(read_body_or_repair, logs, group, host))
+    work.sources[index] = work.sources[index][0], logs.now
+    window = work.windows.get(note.sender)
+    if window is None or (window.term, window.index) != (term, index):
+        window = work.windows[note.sender] = PartWindow(term, index, raft.state.config.heartbeat)
+    window.record_request(Position(held, seq, offset), logs.now)
+
+
+def send_snapshot_parts(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    """Send each follower one part, if its window has room. Further parts follow in the next turns."""
+    raft, work = group.raft, group.work
+    for follower, window in list(work.windows.items()):
+        if window.term != raft.term or group.state_health is ReplicaHealth.BROKEN:
+            del work.windows[follower]
+            continue
+        try:
+            _send_next_part(logs, group, host, follower, window)
+        except UnreadableMessage as error:  # The follower repeats its request.
+            del work.windows[follower]
+            host.engine.hooks.await_message(error)
+        else:
+            if window.find_part_to_send() is not None:
+                work.is_due = work.has_more = True
+
+
+def _send_next_part(logs: ClusterLogs, group: Group, host: StreamHost, follower: ServerId, window: PartWindow) -> None:
+    position, config, writer = window.find_part_to_send(), group.raft.state.config, Writer()
+    if position is None:
+        return
+    part, following = group.work.sources[window.index][0].read_part(
+        position, config.snapshot_part * config.snapshot_window, partial(read_body_or_repair, logs, group, host)
     )
-    logs.send(note.sender, group, Topic.PART, writer.to_bytes())
+    writer.blob(_encode_position(window.term, window.index, position))
+    writer.write_raw_bytes(part)
+    logs.send(follower, group, Topic.PART, writer.to_bytes())
+    window.record_sent(position, following, logs.now)
+
+
+def _encode_position(term: int, index: int, position: Position) -> bytes:
+    """Encode the request for a part. The part itself begins with the same bytes."""
+    writer = Writer()
+    writer.u64s([term, index, *position])
+    return writer.to_bytes()
 
 
 def drop_unused_snapshots(group: Group, now: Nanos = 0) -> None:
@@ -84,6 +119,7 @@ def drop_unused_snapshots(group: Group, now: Nanos = 0) -> None:
     for index, (_, read_at) in list(work.sources.items()):
         if not now or index not in in_flight or now - read_at > _IDLE_MAX:
             del work.sources[index]
+            work.windows = {follower: each for follower, each in work.windows.items() if each.index != index}
             if not work.sources:
                 group.stream_body_store.segments.usage.allow_deletion()
             if not now and index in in_flight:
@@ -145,9 +181,7 @@ def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) ->
 
 
 def _encode_part_request(offer: InstallSnapshot, download: Download) -> bytes:
-    writer = Writer()
-    writer.u64s([offer.term, offer.snapshot.index, *download.builder.position])
-    return writer.to_bytes()
+    return _encode_position(offer.term, offer.snapshot.index, download.builder.position)
 
 
 def _find_local_message_body(

@@ -1,4 +1,4 @@
-"""A stream's snapshot in parts, which a follower fetches one at a time (docs/decisions/0035).
+"""A stream's snapshot in parts, which a follower applies in order (docs/decisions/0035).
 
 A message never changes, and a removed message never returns. A follower therefore keeps its own messages, and fetches
 only three things:
@@ -64,9 +64,13 @@ class SnapshotSource:
         writer.write_blob_list(list(replica.checkpoint_prefix_and_suffix()))
         self._rest = writer.to_bytes()
 
-    def read_part(self, position: Position, size: int, find_body: FindBody) -> bytes:
-        """Return the part at ``position``, of about ``size`` bytes. Raise ``LostBodyError`` if the index is damaged."""
+    def read_part(self, position: Position, size: int, find_body: FindBody) -> tuple[bytes, Position | None]:
+        """Return the part at ``position``, of about ``size`` bytes. Raise ``LostBodyError`` if the index is damaged.
+
+        The position of the next part is returned too, unless there is none or it depends on the follower's messages.
+        """
         writer = Writer()
+        following: Position | None = None
         writer.u64s([self._first_seq, self._last_seq])
         if position.seq <= position.held:
             pages = self._pages.presence_bitmaps(position.seq, position.held + 1, _PAGES_MAX)
@@ -74,13 +78,16 @@ class SnapshotSource:
             writer.u64s(list(pages))
             writer.write_blob_list([bits.to_bytes((bits.bit_length() + 7) // 8, "little") for bits in pages.values()])
         elif position.seq <= self._last_seq:
-            self._write_messages(writer, position.seq, size, find_body)
+            following = Position(position.held, self._write_messages(writer, position.seq, size, find_body), 0)
         else:
             writer.u64(len(self._rest))
             writer.blob(self._rest[position.offset : position.offset + size])
-        return writer.to_bytes()
+            if position.offset + size < len(self._rest):
+                following = Position(position.held, position.seq, position.offset + size)
+        return writer.to_bytes(), following
 
-    def _write_messages(self, writer: Writer, seq: Seq, size: int, find_body: FindBody) -> None:
+    def _write_messages(self, writer: Writer, seq: Seq, size: int, find_body: FindBody) -> Seq:
+        """Write the messages from ``seq`` on, and return the sequence at which the next part begins."""
         messages, count = Writer(), 0
         while (seq := self._pages.next_seq_from(seq)) and size > 0 and count < _MESSAGES_MAX:
             row = self._pages.get(seq)
@@ -100,6 +107,7 @@ class SnapshotSource:
         writer.u64(seq or self._last_seq + 1)
         writer.u64(count)
         writer.write_raw_bytes(messages.to_bytes())
+        return seq or self._last_seq + 1
 
 
 @final

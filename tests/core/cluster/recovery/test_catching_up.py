@@ -32,6 +32,10 @@ def parts_sent(net: ClusterNet) -> list[bytes]:
     return [each.body for _, _, each in net.sent if isinstance(each, ReplicaNote) and each.topic == Topic.PART]
 
 
+def is_part_request(_source: str, _target: str, message: PeerMessage) -> bool:
+    return isinstance(message, ReplicaNote) and message.topic == Topic.PART_REQUEST
+
+
 def erase(client: Client, seq: int) -> None:
     assert client.api("STREAM.MSG.DELETE.S", {"seq": seq})["success"]
 
@@ -63,7 +67,9 @@ def test_a_download_that_secure_deletes_interrupt_keeps_its_progress() -> None:
     for seq in (2, 3):
         count = len(parts_sent(net))
         assert net.run_until(lambda count=count: any(len(each) > 1_000 for each in parts_sent(net)[count:]))
+        net.loses = is_part_request  # The download would otherwise end before the delete does.
         erase(client, seq)
+        net.loses = lambda *_: False
     net.run(15 * SECOND)
     assert_whole(net, set(range(4, 1_201)))
     assert b"".join(parts_sent(net)).count(body(10)) == 1
@@ -115,18 +121,56 @@ def test_a_follower_of_0_3_0_receives_a_snapshot_with_all_messages() -> None:
     assert not parts_sent(net)
 
 
-@pytest.mark.req("CLU-REC-001")
-def test_catching_up_with_a_large_stream_needs_little_memory() -> None:
-    """Apart from the follower's disk, the three servers together allocate less than a third of the stream's size."""
+def start_empty_follower(parts: int) -> tuple[ClusterNet, str]:
+    """Start a follower that must fetch a snapshot with about this many parts of 256 KiB."""
     net = cluster()
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
     late = stop_follower(net)
-    for number in range(192):
+    for number in range(parts):
         client.store("s", bytes([number]) * (MIB // 4))
     erase(client, 1)
     net.wipe_disk(late)
     net.start(late)
+    return net, late
+
+
+def has_applied(net: ClusterNet, server: str, index: int) -> bool:
+    group = net.find_raft_groups(STREAM).get(server)
+    return group is not None and group.raft.state.applied >= index
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_a_distant_follower_receives_many_parts_in_each_round_trip() -> None:
+    """With a round trip of 100 ms, 25 MiB take about a second, and no part is sent twice."""
+    net, late = start_empty_follower(100)
+    net.latency = 50 * MILLISECOND
+    assert net.run_until(lambda: bool(parts_sent(net)))
+    began = net.now
+    assert net.run_until(lambda: has_applied(net, late, 100))
+    assert net.now - began < 1_200 * MILLISECOND
+    assert len(parts_sent(net)) == 100
+    net.run(2 * SECOND)
+    assert len(set(net.digests("S"))) == 1
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_a_distant_follower_catches_up_after_a_part_of_a_full_window_is_lost() -> None:
+    """The leader goes back to the lost part."""
+    net, late = start_empty_follower(60)
+    net.latency = 50 * MILLISECOND
+    net.loses = lambda _source, _target, message: (
+        isinstance(message, ReplicaNote) and message.topic == Topic.PART and len(parts_sent(net)) == 20
+    )
+    assert net.run_until(lambda: has_applied(net, late, 60))
+    net.run(2 * SECOND)
+    assert len(set(net.digests("S"))) == 1
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_catching_up_with_a_large_stream_needs_little_memory() -> None:
+    """Apart from the follower's disk, the three servers together allocate less than a third of the stream's size."""
+    net, late = start_empty_follower(192)
     disk, peak = net.disks[late], 0
     tracemalloc.start()
     try:
