@@ -21,7 +21,7 @@ from typing import Final, TypeAlias
 from rich.console import Console
 from rich.table import Table
 
-from benchmarks import nats_bench
+from benchmarks import distance, nats_bench
 from benchmarks.cases import CASES, COMPILED, ROOT, Case, MeasurementError, Row, Setting, Target, targets
 from benchmarks.cost import Cost, costs
 from benchmarks.generated import put, put_headlines
@@ -37,7 +37,7 @@ PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 REFERENCE: Final = "nats-server"
 _REPETITIONS: Final = 5
 _QUICK_REPETITIONS: Final = 1
-_PARTS: Final = ("nats-bench", "server", "in-process", "costs", "waiting")
+_PARTS: Final = ("nats-bench", "server", "distance", "in-process", "costs", "waiting")
 """The tables. Each is a generated block of ``PAGE``, which can be measured and written without the others."""
 
 
@@ -79,12 +79,14 @@ def run(arguments: argparse.Namespace) -> int:
         found, [each for each in nats_bench.CASES if has_tool and only in each.name], console, quick=quick
     )
     own = _measure(found, [each for each in CASES if "server" in parts and only in each.name], console, quick=quick)
+    wanted = [each for each in distance.CASES if "distance" in parts and only in each.name]
+    distant = _measure(found, wanted, console, quick=quick)
     inside = figures(only, quick=quick) if "in-process" in parts else []
     if inside and (COMPILED / ".compiled").exists():
         inside = with_compiled(inside, COMPILED, only, quick=quick)
     operations = costs(only, quick=quick) if "costs" in parts else []
     waiting = measure_waits(found, only, quick=quick) if "waiting" in parts else []
-    names, rows = [target.name for target in found], of_tool + own
+    names, rows = [target.name for target in found], of_tool + own + distant
     if rows:
         console.print(_table(rows, names))
     for figure in inside:
@@ -105,6 +107,7 @@ def run(arguments: argparse.Namespace) -> int:
         tables = (
             _rows(of_tool, names),
             _rows(own, names),
+            _rows(distant, names),
             _inside(inside),
             _operations(operations),
             _waits(waiting, names),
