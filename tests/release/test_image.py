@@ -50,7 +50,7 @@ def run_to_end(image: Image, command: str) -> str:
     return log
 
 
-def request(container: Container, subject: str, body: str = "") -> Any:
+def request(container: Container, subject: str, body: str = "") -> Any:  # noqa: ANN401 - JSON
     lines = f'CONNECT {{"verbose":false}}\r\nSUB reply 1\r\nPUB {subject} reply {len(body)}\r\n{body}\r\n'
     return json.loads(container.run_script("nc -w 2 127.0.0.1 4222", lines.encode()).splitlines()[2])
 
@@ -79,7 +79,9 @@ def test_entrypoint_accepts_flags_nats_server_and_other_programs(image: Image, c
     assert run_to_end(image, command).startswith("nats-server: v2.")
 
 
-@pytest.mark.parametrize("command", ["", "--strict --config nats-server.conf", "--strict -c /etc/nats/nats-server.conf"])
+@pytest.mark.parametrize(
+    "command", ["", "--strict --config nats-server.conf", "--strict -c /etc/nats/nats-server.conf"]
+)
 def test_default_config_listens_on_the_exposed_ports(image: Image, command: str) -> None:
     """Both official paths hold a configuration that listens on the exposed ports."""
     with Container(image, command) as container:
