@@ -49,3 +49,10 @@ def test_every_word_of_a_theme_names_a_feature_or_an_operation(monkeypatch: pyte
     for number in range(40):
         generate_trace(1, number, {**ANY_SERVER, Option.JETSTREAM: True}, theme=words)
     assert words - asked == set()
+
+
+def test_consumer_that_becomes_inactive_during_the_final_pulls_is_skipped() -> None:
+    """The pull from one consumer takes time, in which the server can delete the next one."""
+    words = "expires max_expires unsubscribe no_wait pull max_waiting pause_consumer heartbeats consumers max_batch"
+    theme = frozenset({*words.split(), "max_bytes"})
+    assert generate_trace(1, 4240, {**ANY_SERVER, Option.TIME: True}, theme=theme).trace.steps

@@ -248,7 +248,10 @@ def pull(draft: Draft, name: str = "") -> None:
 
 def pull_all(draft: Draft, name: str) -> None:
     """Leave a large pull request waiting, which shows each remaining message, and the time of each redelivery."""
-    config = find_existing_consumers(draft)[name].consumer.config
+    host = find_existing_consumers(draft).get(name)
+    if host is None:  # It has become inactive during the caller's earlier steps.
+        return
+    config = host.consumer.config
     if not config.deliver_subject and config.priority_policy is PriorityPolicy.NONE:
         lane = draft.ask(f"CONSUMER.MSG.NEXT.{draft.stream_name}.{name}", {"batch": config.max_batch or 8}, "pull")
         draft.notes_of_kind(f"subscriptions {draft.client}").append(lane)
