@@ -34,6 +34,8 @@ from sim.app.output import capture_output, clean_line
 from sim.app.scheduler import BLOCKED_SECONDS, RunEnded, Scheduler
 from sim.app.services import PROCESS, Process, Start
 from sim.app.sockets import PORT, SimulatedTransport
+from sim.app.stalls import Conduct
+from sim.app.tasks import Tasks
 from sim.app.threads import interrupt_endless_loops
 from sim.app.traffic import Journal, Traffic
 from sim.cluster.jetstream_cluster import JetStreamCluster
@@ -73,6 +75,9 @@ class AppHost:
 
     def __init__(self, load: Callable[[], Main], file: str, world: World, cluster: JetStreamCluster) -> None:
         self.scheduler = Scheduler(world)
+        self.tasks = Tasks()
+        self.conduct: list[Conduct] = []
+        """What the application's readers and tasks have done until the end of the run."""
         self.numbers: Iterator[int] = count(1)
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self._stack = ExitStack()
@@ -98,13 +103,16 @@ class AppHost:
     def run_application(self, plan: Plan) -> AppRan:
         """Run the world until the application has ended. Raise ``NotSimulatedError`` if it cannot be simulated."""
         world, scheduler, self._servers = self._world, self.scheduler, plan.server_names
-        for crash in [each for each in plan.clients or () if isinstance(each, CrashService)]:
+        crashes = [each for each in plan.clients or () if isinstance(each, CrashService)]
+        for crash in crashes:
             world.at(crash.at_ms * MILLISECOND, partial(self._crash_service, crash))
         if plan.setup is not None and plan.setup.stop_after_ms:
             world.at((START_MS + plan.setup.stop_after_ms) * MILLISECOND, partial(self._end_run, "returned", ""))
         else:
             world.at(plan.end_ms * MILLISECOND + PATIENCE_NS, self._end_run_as_stalled)
         world.run_until(START_MS * MILLISECOND)
+        calm_ms = max((each.at_ms + each.lasting_ms for steps in (plan.faults, crashes) for each in steps), default=0)
+        scheduler.on_progress = partial(self._compare_readers_with_servers, calm_ms * MILLISECOND)
         with self._stack:
             self._patch_runtime_environment(() if plan.setup is None else plan.setup.arguments)
             scheduler.thread_id = threading.get_ident()
@@ -200,7 +208,14 @@ class AppHost:
 
     # -- the verdict --------------------------------------------------------------------------------------------
 
+    def _compare_readers_with_servers(self, calm_since: Nanos) -> None:
+        readers, now = self._journal.readers, self.scheduler.now
+        if readers.is_look_due(now):
+            readers.compare_with_servers(now, self._cluster.list_running_brokers(), calm_since)
+
     def _end_run(self, outcome: str, detail: str) -> None:
+        if self._ending is None:
+            self.conduct = [*self._journal.readers.list_conduct(), *self.tasks.list_conduct(self.scheduler.now)]
         self._end_run_if_task_failed(NEVER)
         for task in list(self._dead_tasks):
             if task._log_traceback:  # noqa: SLF001 - nobody has retrieved the exception
@@ -215,16 +230,14 @@ class AppHost:
         self._record_unhandled_exception(error)
 
     def _record_unhandled_exception(self, error: BaseException) -> None:
-        if (
-            not self._remark
-            and isinstance(error, Exception)
-            and _format_first_app_frame(walk_tb(error.__traceback__), "{}")
-        ):
+        if not self._remark and _is_error_of_application(error):
             self._remark = f"a task or a handler raised {self._classify_and_describe_error(error)[1]}"
 
     def check_task_error(self, error: BaseException, task: asyncio.Task[Any]) -> None:
         """Note a task's failed assertion, which ends the run unless the application awaits the task."""
         self._dead_tasks[task] = None
+        if _is_error_of_application(error):
+            self.tasks.record_death(self.scheduler.now, task, self._classify_and_describe_error(error)[1])
         if _find_assertion_error(error) is not None:
             now = self.scheduler.now
             self._failed_tasks.append((error, error.__traceback__, now))
@@ -355,6 +368,10 @@ class AppHost:
 def _current_process_name() -> str:
     process = PROCESS.get()
     return "app" if process is None else printable(process.name)
+
+
+def _is_error_of_application(error: BaseException) -> bool:
+    return isinstance(error, Exception) and bool(_format_first_app_frame(walk_tb(error.__traceback__), "{}"))
 
 
 def _find_assertion_error(error: BaseException) -> AssertionError | None:

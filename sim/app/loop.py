@@ -13,6 +13,7 @@ from typing import Any, Final, NoReturn, Protocol, final
 from refjs.core.types.units import SECOND
 from sim.app.scheduler import Scheduler
 from sim.app.services import PROCESS, Start
+from sim.app.tasks import Tasks, mark_death_unnoticed
 
 _TURN_SECONDS: Final = 1e-6
 """The simulated time that an iteration takes. A client would spin for ever on a clock that stood still."""
@@ -31,6 +32,7 @@ class Surroundings(Protocol):
     """The part of a run that provides a loop's connections and services, and that learns about its failures."""
 
     scheduler: Scheduler
+    tasks: Tasks
     numbers: Iterator[int]
     signal_handlers: dict[int, Callable[[], object]]
 
@@ -72,6 +74,11 @@ class _Task(_Numbered, asyncio.Task[Any]):
     def add_done_callback(self, callback: Any, /, *, context: Context | None = None) -> None:
         self.is_in_group |= getattr(callback, "__qualname__", "").startswith("TaskGroup.")
         super().add_done_callback(callback, context=copy_context() if context is None else context)
+
+    def cancel(self, msg: Any = None) -> bool:
+        if self._log_traceback:  # The application takes a dead task for a running one, and asyncio then forgets that.
+            mark_death_unnoticed(self)
+        return super().cancel(msg)
 
 
 @final
@@ -151,6 +158,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             options["name"] = options.get("name") or f"Task-{task.number}"
             _Task.__init__(task, coro, loop=self, **options)
         self.tasks[task] = None
+        self._surroundings.tasks.record_start(task)
         task.add_done_callback(self._untrack_task_and_check_error)
         return task
 
@@ -159,10 +167,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
         # ``exception()`` would keep asyncio from reporting an exception that nobody retrieves.
         if (error := task._exception) is not None and not getattr(task, "is_in_group", False):  # noqa: SLF001
             self._surroundings.check_task_error(error, task)
+        elif error is None and not task.cancelled():
+            self._surroundings.tasks.record_return(task)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Report an exception that nothing has handled, unless the run has ended."""
         if Scheduler.of_caller() is self._scheduler:
+            mark_death_unnoticed(context.get("future"))
             if (error := context.get("exception")) is not None:
                 self._surroundings.check_error(error)
             super().call_exception_handler(context)

@@ -62,6 +62,8 @@ class Scheduler:
         self.is_blocked = False
         self.internal_error: Exception | None = None
         self.on_resume: Callable[[], None] = lambda: None
+        self.on_progress: Callable[[], None] = lambda: None
+        """Called after the servers have run. Unlike a timer of the world, it leaves the run's fingerprint alone."""
         self._last_read: Nanos = 0
         self._main_turn = _thread.allocate_lock()
         self._main_turn.acquire()
@@ -125,6 +127,7 @@ class Scheduler:
                     until = min(until, worker.deadline)
             try:
                 world.run_until(min(until, world.next_due() + 1))
+                self.on_progress()
             except Exception as error:  # noqa: BLE001 - the application must not catch a bug of the simulator
                 self.internal_error, self.is_over = error, True
 

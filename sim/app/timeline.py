@@ -41,10 +41,12 @@ def format_timeline(ran: AppRan, faults: list[tuple[Nanos, str]], *, is_whole: b
     """Return the timeline of a run, given the time and the line of each fault."""
     lines = [each for each in faults if each[0] <= ran.ended_at]
     lines = lines if is_whole else lines[: LINES_MAX // 2]
-    events = list(ran.events) if is_whole else _select_relevant_events(ran, LINES_MAX - 1 - len(lines))
+    failures = [each for each in (ran.stall, "" if ran.outcome == "returned" else ran.detail) if each]
+    endings = [f"FAILED {each}" for each in failures] or ["main returns" if ran.outcome == "returned" else "FAILED"]
+    events = list(ran.events) if is_whole else _select_relevant_events(ran, LINES_MAX - len(endings) - len(lines))
     lines += [(each.at, f"{each.who} {each.text}") for each in events]
     lines.sort(key=lambda each: each[0])
-    lines.append((ran.ended_at, "main returns" if ran.outcome == "returned" else f"FAILED {ran.detail}"))
+    lines += [(ran.ended_at, each) for each in endings]
     return [f"{at / SECOND:8.3f} s  {what}" for at, what in lines]
 
 
@@ -53,7 +55,7 @@ def _select_relevant_events(ran: AppRan, count: int) -> list[AppEvent]:
     # A key is a token of a subject, so the tokens count as words too.
     words = [set(_WORD.findall(f"{each.text} {each.text.replace('.', ' ')}")) for each in ran.events]
     frequency = Counter(word for each in words for word in each)
-    named = _WORD.findall(LOCATION.sub("", ran.detail))
+    named = _WORD.findall(LOCATION.sub("", ran.stall or ran.detail))
     keys = [word for word in named if 0 < frequency[word] <= _RARE_MAX and not word.isdigit() and not word.isalpha()]
     traffic = [index for index, each in enumerate(ran.events) if not each.text.startswith("logs: ")]
     keys = [key for key in keys if any(key in words[index] for index in traffic)] or keys

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+from base64 import b64decode
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
-from typing import Final, final
+from typing import Any, Final, final
 
 from refjs.control.traffic import classify_inbound
 from refjs.core.types.message import Message
@@ -17,6 +19,7 @@ from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.core.wire.parser import Parser
 from refjs.explain.rules.ack_mistakes import parse_ack_subject
 from refjs.explain.rules.phrases import printable
+from sim.app.readers import Readers, name_key_removal
 from sim.histories.records import AppEvent
 
 EVENTS_MAX: Final = 200_000
@@ -56,6 +59,7 @@ class Journal:
         self.delivered: dict[tuple[str, int], str] = {}
         """The payload of each delivered message, by stream and sequence."""
         self.clock = clock
+        self.readers = Readers()
 
     def add_event(self, who: str, what: str, *, is_unusual: bool = False) -> Event:
         """Append an event at the current time, and return it."""
@@ -79,7 +83,7 @@ class Traffic:
         self.who = who
         self._up = Parser()
         self._down = ClientParser()
-        self._requests: dict[bytes, tuple[Event, str]] = {}
+        self._requests: dict[bytes, tuple[Event, str, Message]] = {}
 
     @property
     def has_unanswered_request(self) -> bool:
@@ -106,8 +110,10 @@ class Traffic:
                 self.record_message(message)
 
     def record_message(self, message: Message) -> None:
-        """Record a message from the application, unless it is a pull request."""
+        """Record a message from the application. A pull request gets no event."""
         seen = classify_inbound(message.subject)
+        body = _decode_object(message.payload()) if seen.kind == "api" else None
+        self._journal.readers.record_request(self._journal.clock(), seen, message, body or {})
         if seen.kind == "api" and seen.stream:
             self._journal.on_stream(seen.stream)
         if seen.kind != "pull":
@@ -115,7 +121,7 @@ class Traffic:
             event = self._journal.add_event(self.who, what)
             if message.reply:
                 event.text, event.is_unusual = f"{what}: no response", True
-                self._requests[message.reply] = event, what
+                self._requests[message.reply] = event, what, message
 
     def _describe_message(self, message: Message) -> str:
         subject, payload = message.subject, message.payload()
@@ -125,7 +131,7 @@ class Traffic:
         if subject.startswith(b"$JS.API."):
             return f"requests {printable(subject.removeprefix(b'$JS.API.'))}"
         msg_id = headers.get(message.headers(), b"Nats-Msg-Id")
-        return f"publishes{_format_payload(payload)} on {printable(subject)}" + (
+        return f"publishes{_format_content(subject, message.headers(), payload)} on {printable(subject)}" + (
             f" with the ID {printable(msg_id)}" if msg_id else ""
         )
 
@@ -135,17 +141,19 @@ class Traffic:
         for message in self._down.feed(data):
             if not isinstance(message, MsgReceived):
                 continue
-            payload = message.body[message.header_size :]
+            block, payload, now = message.headers, message.payload, self._journal.clock()
             ack = parse_ack_subject(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
             if ack is not None:
                 self._journal.on_stream(ack.stream)
-                shown = self._journal.delivered[ack.stream, ack.seq] = _format_payload(payload)
+                self._journal.readers.record_delivery(now, ack, message.subject, block)
+                shown = self._journal.delivered[ack.stream, ack.seq] = _format_delivery(message.subject, block, payload)
                 again = f" again (delivery {ack.delivery})" if ack.delivery > 1 else ""
                 self._journal.add_event(self.who, f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
             elif (request := self._requests.pop(message.subject, None)) is not None:
-                event, what = request
-                outcome, event.is_unusual = self._describe_response(message.body[: message.header_size], payload)
-                waited = (self._journal.clock() - event.at) / SECOND
+                (event, what, sent), response = request, _decode_object(payload)
+                self._journal.readers.record_response(now, sent, response or {})
+                outcome, event.is_unusual = self._describe_response(block, payload, response)
+                waited = (now - event.at) / SECOND
                 event.text = f"{what}: {outcome}"
                 if waited >= 1:
                     event.text += f" (after {waited:.1f} s)"
@@ -154,17 +162,14 @@ class Traffic:
             elif status := _PULL_ERROR.match(message.body):
                 self._journal.add_event(self.who, f"receives the status {printable(status[1])}", is_unusual=True)
 
-    def _describe_response(self, block: bytes, payload: bytes) -> tuple[str, bool]:
+    def _describe_response(self, block: bytes, payload: bytes, response: dict[str, Any] | None) -> tuple[str, bool]:
         """Describe a response, and say whether it is unusual."""
         if status := headers.status_text(block).removeprefix(b"NATS/1.0").strip():
             return "no responders" if status == b"503" else printable(status), True
         if (seq := headers.get(block, b"Nats-Sequence")) is not None:
-            return f"it is message {printable(seq)}{_format_payload(payload)}", False
-        try:
-            response = json.loads(payload)
-        except (ValueError, RecursionError):
-            response = None
-        if not isinstance(response, dict):
+            shown = _format_delivery(headers.get(block, b"Nats-Subject") or b"", block, payload)
+            return f"it is message {printable(seq)}{shown}", False
+        if response is None:
             return f"the response is{_format_payload(payload)}" if payload else "confirmed", False
         if isinstance(error := response.get("error"), dict):
             return f"failed, {printable(str(error.get('description')))}", True
@@ -175,8 +180,30 @@ class Traffic:
                 f"{'a duplicate of' if is_duplicate else 'stored as'} message {printable(str(response['seq']))}",
                 is_duplicate,
             )
-        message = response.get("message")
-        return f"it is message {printable(str(message.get('seq')))}" if isinstance(message, dict) else "ok", False
+        if not isinstance(message := response.get("message"), dict):
+            return "ok", False
+        with suppress(ValueError):
+            block = b64decode(str(message.get("hdrs", "")))
+        shown = _format_delivery(str(message.get("subject")).encode(errors="replace"), block, b"")
+        return f"it is message {printable(str(message.get('seq')))}{shown}", False
+
+
+def _decode_object(payload: bytes) -> dict[str, Any] | None:
+    try:
+        decoded = json.loads(payload)
+    except (ValueError, RecursionError):
+        return None
+    return decoded if isinstance(decoded, dict) else None
+
+
+def _format_content(subject: bytes, block: bytes, payload: bytes) -> str:
+    removal = name_key_removal(subject, block)
+    return f" a {removal} marker" if removal else _format_payload(payload)
+
+
+def _format_delivery(subject: bytes, block: bytes, payload: bytes) -> str:
+    removal = name_key_removal(subject, block)
+    return f" (the {removal} of {printable(subject)})" if removal else _format_payload(payload)
 
 
 def _format_payload(payload: bytes) -> str:

@@ -70,6 +70,7 @@ HARMS: Final[Mapping[str, str]] = {
     "R8": "a Raft entry was committed before a majority had it on disk",
     "R13": "a server acknowledged data or voted before it was on disk",
     "time": "simulated time stopped advancing",
+    "stopped": "a part of the application stalled after the faults ended",
     "stalled": "the application did not end",
     "L1": "a Raft group stayed without a leader after the faults ended",
     "L3": "a publish or pull got no response after the faults ended",

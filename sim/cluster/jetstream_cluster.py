@@ -563,6 +563,10 @@ class JetStreamCluster(Served):
         """Switch guarantees of a server off, before it starts."""
         self._machines[server].weakening = weakening
 
+    def list_running_brokers(self) -> list[Broker]:
+        """Return the broker of each server that is not down."""
+        return list(self._running_brokers().values())
+
     def target_stream(self, stream: str) -> None:
         """Make "the leader" in later faults refer to the leader of ``stream``."""
         self._workload.stream = stream

@@ -6,7 +6,6 @@ import json
 import shlex
 from argparse import Namespace
 from collections.abc import Iterable
-from itertools import islice
 from typing import Final
 
 import msgspec
@@ -21,7 +20,7 @@ from sim.bad_input import BadInputError
 from sim.checkers.headline import describe_result
 from sim.checkers.verdict import Exit, Kind
 from sim.commands.plan_commands import plan_with_result
-from sim.commands.verdict_table import describe_used_guarantees, format_result_json, print_headline
+from sim.commands.verdict_table import describe_remarks, describe_used_guarantees, format_result_json, print_headline
 from sim.limits import INT64_MAX
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.custom import load_application
@@ -29,7 +28,6 @@ from sim.wording import format_count
 from sim.world.setup import Setup
 
 _SEEDS: Final = 100
-_REMARKS_MAX: Final = 5
 _ONLY_WITH_EXEC: Final = ("kill", "jobs", "timeout", "plan", "level", "port", "fail_fast")
 
 
@@ -37,7 +35,7 @@ def run_app(args: Namespace) -> int:
     """Run the seeds in order. Print the timeline of a failure, and save its plan if requested."""
     if (args.application is None) == (args.exec is None):
         raise BadInputError("name either a Python application as FILE.py:FUNCTION, or a command with --exec")
-    for name in _ONLY_WITH_EXEC if args.exec is None else ("stop_after", "only_assertions", "args"):
+    for name in _ONLY_WITH_EXEC if args.exec is None else ("only_assertions", "args"):
         if getattr(args, name):
             raise BadInputError(f"--{name.replace('_', '-')} applies only {'without' if args.exec else 'with'} --exec")
     if args.out:
@@ -56,7 +54,8 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         arguments = tuple(shlex.split(args.args or ""))
     except ValueError:
         raise BadInputError("--args ends inside a quotation or an escape; write it as for a shell") from None
-    setup = msgspec.structs.replace(setup, stop_after_ms=1000 * (args.stop_after or 0), arguments=arguments)
+    stop_ms, stall_ms = 1000 * (args.stop_after or 0), 1000 * (args.stall_after or 0)
+    setup = msgspec.structs.replace(setup, stop_after_ms=stop_ms, stall_after_ms=stall_ms, arguments=arguments)
     scenario = load_application(args.application, setup)
     name = scenario.name
     seen = Observations(only_assertions=args.only_assertions)
@@ -64,7 +63,7 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         seen.on_failure = lambda seed: progress.update(description=f"seed {seed} fails; reducing its faults")
         found = first_failure(scenario, Budget(args.budget).limit(seeds), args.profile, progress.advance, seen)
     if found is None:
-        return _print_success(args, progress.completed, seen)
+        return _print_search_without_failure(args, progress.completed, seen)
     seed, failing = found
     if args.out:
         args.out.write_text(plan_with_result(failing).dump(), encoding="utf-8")
@@ -78,13 +77,14 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
     if not failing.plan.faults and not failing.plan.clients:
         advice = " If the application is meant to run for ever, add --stop-after 60." if kind is Kind.LIVENESS else ""
         lines.append(f"No fault was needed.{advice}")
-    elif any(each.property_id == "exception" and not each.ok for each in failing.result.verdicts):
+    elif [each.property_id for each in failing.result.verdicts if not each.ok] == ["exception"]:
         lines.append("This error is not a failed assertion. To search past such errors, add --only-assertions.")
     again = ["refjs", "sim", "app", name, "--seed", str(seed), "--seeds", "1", "--verbose"]
     options = {
         "--release": args.profile and args.profile.number,
         "--without": ",".join(setup.without),
         "--stop-after": args.stop_after,
+        "--stall-after": args.stall_after,
     }
     again += [str(word) for option in options.items() if option[1] for word in option]
     again += [f"--args={args.args}"] if arguments else []
@@ -102,23 +102,26 @@ def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) ->
     return search_command(args, list_disabled_guarantees(setup), seeds)
 
 
-def _print_success(args: Namespace, passed: int, seen: Observations) -> int:
-    used = sorted(seen.used_guarantees)
+def _print_search_without_failure(args: Namespace, passed: int, seen: Observations) -> int:
+    used, is_inconclusive = sorted(seen.used_guarantees), 2 * seen.ended_early > passed
+    code = Exit.STUCK if is_inconclusive else Exit.OK
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
         more = {name: value for name, value in optional.items() if value}
-        print(json.dumps({"verdict": "ok", "seeds": passed} | more))
-        return Exit.OK
-    print_headline(make_console(), Kind.OK, f"passed: the application survived {format_count(passed, 'seed')}")
+        print(json.dumps({"verdict": "inconclusive" if is_inconclusive else "ok", "seeds": passed} | more))
+        return code
+    tried = format_count(passed, "seed")
+    headline = (
+        f"inconclusive: no assertion failed in {tried}"
+        if is_inconclusive
+        else f"passed: the application survived {tried}"
+    )
+    print_headline(make_console(), Kind[code.name], headline)
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
-    for remark, seeds in islice(seen.remarks.items(), _REMARKS_MAX):
-        print(escape_control_chars(f"  With {format_count(len(seeds), 'seed')}, such as {seeds[0]}, {remark}."))
-    if len(seen.remarks) > _REMARKS_MAX:
-        print(f"  --json lists {format_count(len(seen.remarks) - _REMARKS_MAX, 'more remark')}.")
-    for line in describe_used_guarantees(used):
-        print(line)
-    return Exit.OK
+    for line in [*describe_remarks(seen.remarks), *describe_used_guarantees(used)]:
+        print(escape_control_chars(line))
+    return code
 
 
 def _print_failing_run(kind: Kind, headline: str, seed: int, lines: Iterable[str]) -> int:

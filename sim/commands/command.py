@@ -122,8 +122,8 @@ def _add_app_command(commands: SubParsers) -> None:
         0: "passed: no seed made the application fail",
         2: "the input is invalid, or the application cannot be tested in this way",
         3: "failed: an assertion failed, main raised an exception, or the command's exit code was not 0",
-        4: "failed: the application did not end",
-        5: "inconclusive: refjs had an internal error, no fault happened, or a command's failure did not recur",
+        4: "failed: the application did not end, or a consumer, a watcher or a task of it stalled",
+        5: "inconclusive: most seeds ended early, no fault happened, a failure did not recur, or refjs had an error",
     }
     examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...' --level mild"]
     does = "run your own application under faults"
@@ -141,9 +141,11 @@ def _add_app_command(commands: SubParsers) -> None:
     which = f"switch off a guarantee that only refjs gives; can be repeated: {', '.join(Guarantee)}"
     search.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
     seconds = make_count_parser(86_400)
+    how = "end a service that never returns after this time, which is simulated unless you use --exec"
+    search.add_argument("--stop-after", type=seconds, metavar="SECONDS", help=how)
+    how = "how long a consumer or a watcher may stay behind after the last fault (default: 60)"
+    search.add_argument("--stall-after", type=seconds, metavar="SECONDS", help=how)
     add = parser.add_argument_group("Python", "run the application in simulated time").add_argument
-    how = "end a service that never returns after this simulated time"
-    add("--stop-after", type=seconds, metavar="SECONDS", help=how)
     add("--args", metavar="WORDS", help="the program's own arguments, as in --args='-n 5 orders'")
     how = "search on if a fault makes main raise an exception other than an assertion"
     add("--only-assertions", action="store_true", help=how)
@@ -158,7 +160,7 @@ def _add_app_command(commands: SubParsers) -> None:
     vocabulary.add_json_option(output, how)
     output.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
     newer = ("--budget", "--seed", "--release", "--stop-after", "--args", "--only-assertions", "--port", "--fail-fast")
-    keep_abbreviations(parser, *newer)
+    keep_abbreviations(parser, *newer, "--stall-after")
     parser.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
 
 
@@ -177,8 +179,8 @@ def _add_exec_options(parser: ArgumentParser) -> None:
     how = "runs at a time (default: 1, because a command may use fixed ports or files; at most 64)"
     add("--jobs", type=make_count_parser(64), metavar="N", help=how)
     how = (
-        "when a run counts as stalled (default: 90 s plus three times the run without faults, and 600 s for that run"
-        " or a saved plan)"
+        "when a command that has not ended fails (default: 90 s plus three times the run without faults, and 600 s for"
+        " that run or a saved plan)"
     )
     add("--timeout", type=make_count_parser(86_400), metavar="SECONDS", help=how)
     how = "play a saved plan three times instead of searching; a plan holds no command, so pass --exec too"

@@ -11,13 +11,15 @@ from typing import Final
 import msgspec
 
 from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.units import SECOND
 from refjs.support.budget import Budget
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
+from sim.app.stalls import STALL_AFTER
 from sim.bad_input import BadInputError
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Exit, Kind
-from sim.commands.verdict_table import describe_used_guarantees, print_headline
+from sim.commands.verdict_table import describe_remarks, describe_used_guarantees, print_headline
 from sim.programs.findings import Finding, Findings
 from sim.programs.plan import FaultKind, Level, load_program_plan
 from sim.programs.search import SHRUNK_MAX, ProgramSearch
@@ -40,6 +42,8 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
             raise BadInputError("the plan kills the command; add --kill to allow that")
     if args.port and (args.jobs or 1) > 1:
         raise BadInputError("only one run at a time can use --port; leave out --jobs")
+    if args.stop_after and args.timeout:
+        raise BadInputError("--stop-after already ends every run; leave out --timeout")
     progress = Progress("starting", None if plan else args.seeds, unit="" if plan else "seeds")
     search = ProgramSearch(
         command=args.exec,
@@ -51,6 +55,8 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
         jobs=args.jobs or 1,
         port=args.port,
         seconds=args.timeout,
+        stop_after=args.stop_after,
+        seen=Findings(stall_after=(args.stall_after or 0) * SECOND or STALL_AFTER),
     )
     with sigterm_as_interrupt():
         try:
@@ -70,13 +76,16 @@ def _judge_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> t
         kind, failed = found[0].run.kind, {each.test for each in found if each.test and each.is_confirmed}
         if found[0].test and tests:
             return kind, f"failed: {len(failed):,} of {format_count(tests, 'test')} failed under faults in {runs}"
-        return kind, f"{describe_failure(kind, [_HARMS[kind]])} (seed {found[0].run.plan.seed})"
+        harm = "stopped" if found[0].run.ran.stall else _HARMS[kind]
+        return kind, f"{describe_failure(kind, [harm])} (seed {found[0].run.plan.seed})"
     if is_interrupted:
         return None, f"inconclusive: the search was interrupted after {runs}"
     if found:
         return None, f"inconclusive: no failure occurred twice in {runs}"
     if not seen.faults and seen.control is not None:
         return None, f"inconclusive: no fault found a suitable moment in {runs}"
+    if 2 * seen.ended_early > seen.runs:
+        return None, f"inconclusive: {seen.ended_early:,} of {runs} skipped tests that run without faults"
     who = format_count(tests, "test") if tests else "the application"
     return Kind.OK, f"passed: {who} survived {runs} with {format_count(seen.faults, 'fault')}"
 
@@ -123,7 +132,12 @@ def _build_json(args: Namespace, seen: Findings, kind: Kind | None, files: list[
         failure["plan_file"] = str(file)
     result: dict[str, object] = {"verdict": kind or "inconclusive", "seeds": 1 if args.plan else seen.runs}
     result |= {"faults": seen.faults, "tests": seen.count_judged_tests(), "left_out": seen.left_out}
-    result |= {"used_guarantees": sorted(seen.used_guarantees)} if seen.used_guarantees else {}
+    optional = {
+        "used_guarantees": sorted(seen.used_guarantees),
+        "remarks": seen.remarks,
+        "ended_early": seen.ended_early,
+    }
+    result |= {name: value for name, value in optional.items() if value}
     return result | (failures[0] if failures else {}) | {"failures": failures}
 
 
@@ -157,6 +171,8 @@ def _list_remarks(args: Namespace, seen: Findings, kind: Kind | None) -> list[st
     left_out = [f"{test}: {cause}" for test, cause in seen.left_out.items()]
     lines = _format_list("These tests also fail without faults, and were not judged:", left_out)
     if kind is Kind.OK:
+        lines += [f"{seen.ended_early:,} of them skipped tests that run without faults."] if seen.ended_early else []
+        lines += describe_remarks(seen.remarks)
         lines += describe_used_guarantees(seen.used_guarantees)
     if kind in (Kind.SAFETY, Kind.LIVENESS) and not args.plan:
         has_tests = seen.count_judged_tests() > 0

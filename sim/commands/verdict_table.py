@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -16,7 +16,9 @@ from sim.checkers.headline import describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
+from sim.wording import format_count
 
+_REMARKS_MAX: Final = 5
 COLORS: Final = {
     Kind.OK: "green",
     Kind.SAFETY: "bold red",
@@ -31,6 +33,15 @@ def print_headline(console: Console, kind: Kind, headline: str) -> None:
     word, colon, rest = escape_control_chars(headline).partition(":")
     color = "yellow" if word == "inconclusive" else COLORS[kind]
     console.print(Text.assemble((word, color), colon, rest), soft_wrap=True)
+
+
+def describe_remarks(remarks: Mapping[str, Sequence[int]]) -> list[str]:
+    """Return the lines for the suspicious things in a search without a failure, given the seeds of each."""
+    lines = [
+        f"  With {format_count(len(seeds), 'seed')}, such as {seeds[0]}, {text}." for text, seeds in remarks.items()
+    ]
+    more = len(lines) - _REMARKS_MAX
+    return lines[:_REMARKS_MAX] + ([f"  --json lists {format_count(more, 'more remark')}."] if more > 0 else [])
 
 
 def describe_used_guarantees(used: Collection[Guarantee]) -> list[str]:

@@ -37,3 +37,5 @@ class AppRan(msgspec.Struct, frozen=True, tag="application", omit_defaults=True)
     events: tuple[AppEvent, ...] = ()
     used_guarantees: tuple[Guarantee, ...] = ()
     """The guarantees that only refjs gives, and that affected a request of the application."""
+    stall: str = ""
+    """Describes a consumer, a watcher or a task that has stopped for good, although it does not without faults."""

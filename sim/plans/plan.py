@@ -77,6 +77,7 @@ _READING_ORDER: Final = (
 _SELDOM: Final = (
     "without",
     "stop_after_ms",
+    "stall_after_ms",
     "arguments",
     "step_us",
     "profile",

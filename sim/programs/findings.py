@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import final
 
+import msgspec
+
 from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.units import Nanos
+from sim.app.output import generalise_cause
+from sim.app.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
 from sim.checkers.verdict import Kind
-from sim.programs.results import generalise_cause
 from sim.programs.runner import ProgramRun
 
 
@@ -30,7 +34,8 @@ class Finding:
 
     def is_shown_by(self, run: ProgramRun) -> bool:
         """Return whether the test fails in another run too."""
-        return run.kind is self.run.kind and self.test in run.list_failed_tests()
+        is_alike = run.kind is self.run.kind and bool(run.ran.stall) == bool(self.run.ran.stall)
+        return is_alike and self.test in run.list_failed_tests()
 
 
 @final
@@ -38,26 +43,45 @@ class Finding:
 class Findings:
     """Everything that a search has seen so far."""
 
+    stall_after: Nanos = STALL_AFTER
     control: ProgramRun | None = None
     """The first run without faults."""
     left_out: dict[str, str] = field(default_factory=dict)
     """The tests that have failed without faults, and the cause of each."""
     runs: int = 0
     faults: int = 0
+    ended_early: int = 0
+    """The number of runs that passed with fewer tests than the first run without faults."""
+    remarks: dict[str, list[int]] = field(default_factory=dict)
+    """The seeds in which each suspicious thing happened."""
     used_guarantees: set[Guarantee] = field(default_factory=set)
+    _healthy: list[list[Conduct]] = field(default_factory=list)
     _groups: dict[tuple[str, Kind, str], Finding] = field(default_factory=dict)
 
     def add_control(self, run: ProgramRun) -> None:
         """Record a run without faults."""
         self.control = self.control or run
+        self._healthy.append(run.conduct)
         for test in run.list_failed_tests():
             self.left_out.setdefault(test, run.describe_failure(test, None))
+
+    def _judge_stalls(self, run: ProgramRun) -> Judgement:
+        return judge_stalls(run.conduct, self._healthy, self.stall_after) if run.hits else Judgement()
+
+    def mark_stall(self, run: ProgramRun) -> ProgramRun:
+        """Return the run as a failure if a consumer or a watcher has stalled, unless it has a worse failure."""
+        stall = self._judge_stalls(run).stall if run.kind in (Kind.OK, Kind.LIVENESS) else ""
+        return replace(run, kind=Kind.LIVENESS, ran=msgspec.structs.replace(run.ran, stall=stall)) if stall else run
 
     def add_run(self, run: ProgramRun) -> None:
         """Record a run with the faults of a seed or of a saved plan."""
         self.runs += 1
         self.faults += len(run.hits)
         self.used_guarantees.update(run.ran.used_guarantees)
+        if run.kind is Kind.OK and self.control is not None:
+            self.ended_early += len(run.tests.keys() - self.left_out) < len(self.control.tests.keys() - self.left_out)
+            if doubt := self._judge_stalls(run).doubt:
+                self.remarks.setdefault(doubt, []).append(run.plan.seed)
         for test in run.list_failed_tests():
             cause = run.describe_failure(test, self.control)
             found = self._groups.setdefault((test, run.kind, generalise_cause(cause)), Finding(test, cause, run, []))
@@ -68,6 +92,10 @@ class Findings:
     def list_findings(self) -> list[Finding]:
         """Return the failures that needed a fault. Confirmed ones come first, and then the most frequent ones."""
         kept = [each for each in self._groups.values() if each.test not in self.left_out]
+        # A later run without faults can explain a stall.
+        kept = [
+            each for each in kept if not each.run.ran.stall or each.run.ran.detail or self._judge_stalls(each.run).stall
+        ]
         return sorted(kept, key=lambda each: (each.run.kind is not Kind.STUCK, not each.is_confirmed, -len(each.seeds)))
 
     def count_judged_tests(self) -> int:

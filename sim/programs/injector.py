@@ -56,11 +56,20 @@ class Injector:
         self._sandbox = sandbox
         self._kill_program = kill_program
         self._waiting = list(plan.faults)
+        self._calm_since: Nanos = 0
         self._counts = Counter[str]()
         self._traffic: dict[Conversation, Traffic] = {}
         self._activity = defaultdict[Conversation, Activity](Activity)
         self._unanswered: dict[tuple[str, str, int], Subject] = {}
         """The ack subject of each delivery that the program has not answered."""
+
+    def compare_readers_with_servers(self) -> None:
+        """Measure how long the program's consumers and watchers have been behind since the last fault."""
+        now, sandbox = self.journal.clock(), self._sandbox
+        self._calm_since = max(self._calm_since, now if sandbox.outages else 0)
+        if self.journal.readers.is_look_due(now):
+            brokers = [each.broker for each in sandbox.members if each.is_up]
+            self.journal.readers.compare_with_servers(now, brokers, self._calm_since)
 
     def _get_or_create_traffic_log(self, conversation: Conversation) -> Traffic:
         if conversation not in self._traffic:
@@ -110,7 +119,8 @@ class Injector:
     def _record_hit(self, fault: ProgramFault, when: str) -> None:
         is_pause = fault.fault in (FaultKind.PAUSE_LEADER, FaultKind.SLOW_SERVER)
         lasting = f" ({fault.lasting_ms / 1000:g} s)" if is_pause else ""
-        self.hits[fault] = self.journal.clock(), f"FAULT {when}: {_EFFECTS[fault.fault][1]}{lasting}"
+        self._calm_since = self.journal.clock()
+        self.hits[fault] = self._calm_since, f"FAULT {when}: {_EFFECTS[fault.fault][1]}{lasting}"
 
     def _close_when_idle(
         self, fault: ProgramFault, conversation: Conversation, where: str, *, asked: bool = False

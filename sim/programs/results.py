@@ -13,7 +13,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from sim.app.output import clean_line
+from sim.app.output import clean_line, generalise_cause
 
 COMMAND: Final = ""
 """The name under which the command itself fails, if it names no failed test."""
@@ -29,8 +29,6 @@ _CAUSES: Final = (
     r"FAIL|^not ok",
 )
 """Patterns for the line of output that says why a test failed, with the most telling first."""
-_VARYING: Final = re.compile(r"(?<!\.go:)\b\w*\d[\w.-]*|\b[A-Za-z]{20,}\b")
-"""Matches numbers, times and random names, but not the line number of a Go file."""
 
 
 class Outcome(NamedTuple):
@@ -162,8 +160,3 @@ def find_cause(failed: Outcome, control: Outcome | None) -> str:
 def _identify_line(line: str) -> str:
     location = _GO_LOCATION.match(line)
     return location[0] if location else generalise_cause(line)
-
-
-def generalise_cause(cause: str) -> str:
-    """Return a cause without the parts that differ between runs."""
-    return _VARYING.sub("#", cause)

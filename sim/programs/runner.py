@@ -10,7 +10,7 @@ from collections import deque
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import BinaryIO, Final, final
+from typing import BinaryIO, Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -18,6 +18,8 @@ from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
 from refjs.control.sandbox import Sandbox
 from refjs.support.processes.supervisor import Process, kill_group, launch_process
+from sim.app.output import generalise_cause
+from sim.app.stalls import Conduct
 from sim.app.timeline import format_timeline
 from sim.checkers.verdict import Kind
 from sim.histories.records import AppRan
@@ -29,7 +31,6 @@ from sim.programs.results import (
     Outcome,
     decode_output_line,
     find_cause,
-    generalise_cause,
     read_outcomes,
 )
 
@@ -52,6 +53,7 @@ class ProgramRun:
     moments: list[Moment]
     tests: dict[str, Outcome]
     """The tests that the command has reported, and the command itself under the name ``COMMAND``."""
+    conduct: list[Conduct]
 
     def list_failed_tests(self) -> list[str]:
         """Return the names of the failed tests. The command itself counts only if its failure has no other name."""
@@ -63,7 +65,7 @@ class ProgramRun:
     def describe_failure(self, test: str, control: ProgramRun | None) -> str:
         """Return the cause of a test's failure."""
         if self.kind is not Kind.SAFETY:
-            return self.ran.detail
+            return self.ran.stall or self.ran.detail
         cause = find_cause(self.tests[test], control.tests.get(test) if control else None)
         return f"{cause} ({self.ran.detail})" if test == COMMAND else cause
 
@@ -79,12 +81,19 @@ class ProgramRun:
                 at for at, each in enumerate(traffic) if each.is_unusual and generalise_cause(each.text) not in usual
             }
             events = tuple(each for at, each in enumerate(traffic) if at in shown)
-        ran = replace(self.ran, outcome="exception", detail=cause, events=events)
+        ran = replace(self.ran, outcome="exception", detail=cause, stall="", events=events)
         return format_timeline(ran, list(self.hits.values()), is_whole=is_whole)
 
 
-async def run_program(hub: Hub, command: str, plan: ProgramPlan, seconds: float, port: int | None) -> ProgramRun:
-    """Run a shell command with the faults of ``plan``, for at most ``seconds``."""
+class TimeLimit(NamedTuple):
+    """How long a command may run. A service is meant to run until then, and any other command has then failed."""
+
+    seconds: float
+    is_service: bool = False
+
+
+async def run_program(hub: Hub, command: str, plan: ProgramPlan, limit: TimeLimit, port: int | None) -> ProgramRun:
+    """Run a shell command with the faults of ``plan``."""
     sandbox = await hub.open_sandbox(
         _SERVERS,
         new_clock(),
@@ -100,7 +109,7 @@ async def run_program(hub: Hub, command: str, plan: ProgramPlan, seconds: float,
             member.weakening.is_paused = lambda name: any(each.pauses for each in sandbox.members if each.name == name)
         with TemporaryDirectory(prefix="refjs-app-", ignore_cleanup_errors=True) as folder:
             program = _Program(sandbox, plan, command, Path(folder))
-            kind, detail = await program.run_until_verdict(seconds)
+            kind, detail = await program.run_until_verdict(limit)
             tests = await asyncio.to_thread(program.read_outcomes)
         if kind is Kind.OK and any(each.has_failed for each in tests.values()):
             kind = Kind.SAFETY  # A pipe or a later command has hidden the exit code.
@@ -108,7 +117,8 @@ async def run_program(hub: Hub, command: str, plan: ProgramPlan, seconds: float,
         now, used = injector.journal.clock(), tuple(sorted(sandbox.used_guarantees))
         ran = AppRan(now, outcome, detail, now, "", (), injector.journal.list_events(), used)
         played = ProgramPlan(plan.seed, plan.without, tuple(injector.hits))
-        return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests)
+        conduct = injector.journal.readers.list_conduct()
+        return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests, conduct)
     finally:
         await hub.stop_sandbox(sandbox)
 
@@ -136,9 +146,9 @@ class _Program:
         """Return what each test did. ``ProgramRun.kind`` says whether the command itself has failed."""
         return read_outcomes(self._log, self._junit) | {COMMAND: Outcome(has_failed=False, lines=tuple(self._lines))}
 
-    async def run_until_verdict(self, seconds: float) -> tuple[Kind, str]:
+    async def run_until_verdict(self, limit: TimeLimit) -> tuple[Kind, str]:
         """Run the command, start it again after a fault has killed it, and return the verdict and its reason."""
-        deadline, code = time.monotonic() + seconds, None
+        deadline, code = time.monotonic() + limit.seconds, None
         with self._log.open("w+b") as output:
             try:
                 while code is None and time.monotonic() < deadline and self._sandbox.internal_error is None:
@@ -147,13 +157,14 @@ class _Program:
                         self._process = launch_process(["sh", "-c", self._command], self._log, env=self._environment)
                     await asyncio.sleep(_POLL_SECONDS)
                     code = self._poll_process()
+                    self.injector.compare_readers_with_servers()
                     self._record_output(output, is_last=code is not None)
             finally:
                 self._kill_process()
         if (error := self._sandbox.internal_error) is not None:
             return Kind.STUCK, f"the test server raised {error!r}; this is a bug in refjs, not in the application"
-        if code is None:
-            return Kind.LIVENESS, f"the command had not ended after {seconds:.0f} s"
+        if code is None and not limit.is_service:
+            return Kind.LIVENESS, f"the command had not ended after {limit.seconds:.0f} s"
         return (Kind.SAFETY, f"exit code {code}") if code else (Kind.OK, "")
 
     def _poll_process(self) -> int | None:

@@ -23,7 +23,7 @@ from sim.checkers.verdict import Kind
 from sim.programs.findings import Finding, Findings
 from sim.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
 from sim.programs.results import COMMAND
-from sim.programs.runner import ProgramRun, run_program
+from sim.programs.runner import ProgramRun, TimeLimit, run_program
 from sim.wording import format_count
 
 REPLAYS: Final = 3
@@ -48,6 +48,7 @@ class ProgramSearch:
     jobs: int = 1
     port: int | None = None
     seconds: float | None = None
+    stop_after: float | None = None
     seen: Findings = field(default_factory=Findings)
     _hub: Hub = field(init=False)
 
@@ -86,7 +87,8 @@ class ProgramSearch:
             await asyncio.wait(workers)
 
     async def _play_plan(self, plan: ProgramPlan) -> ProgramRun:
-        return await run_program(self._hub, self.command, plan, self.seconds or _FIRST_RUN_SECONDS, self.port)
+        limit = TimeLimit(self.stop_after or self.seconds or _FIRST_RUN_SECONDS, is_service=bool(self.stop_after))
+        return self.seen.mark_stall(await run_program(self._hub, self.command, plan, limit, self.port))
 
     async def _collect_runs(
         self, plans: Iterable[ProgramPlan], until: Callable[[ProgramRun], bool] = lambda _: False

@@ -15,6 +15,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
+from sim.app.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
 from sim.bad_input import BadInputError
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.profiles import NATS_2_15, SAFE
@@ -40,13 +41,24 @@ _WRITES: Final = {"publishes": 4, "acknowledges": 3, "naks": 1, "terminates": 1}
 def build_application_scenario(name: str, load: Callable[[], Main], file: str, setup: Setup | None = None) -> Scenario:
     """Return the scenario for the application that ``load`` returns. ``load`` is called once for each run."""
     used: set[Guarantee] = set()
+    healthy: dict[tuple[int, str], list[Conduct]] = {}  # the last run without faults, by its seed and setup
 
     @contextmanager
     def host(world: World, history: History, cluster: Cluster, plan: Plan) -> Iterator[None]:
         assert isinstance(cluster, JetStreamCluster)
         used.clear()
-        ran = AppHost(load, file, world, cluster).run_application(plan)
-        history.add(replace(ran, used_guarantees=tuple(sorted(used))))
+        app, key = AppHost(load, file, world, cluster), (world.seed, repr(plan.setup))
+        ran = replace(app.run_application(plan), used_guarantees=tuple(sorted(used)))
+        limit = (plan.setup or Setup()).stall_after_ms * MILLISECOND or STALL_AFTER
+        if not plan.faults and not plan.clients:
+            healthy.clear()
+            healthy.update({key: app.conduct} if ran.outcome == "returned" else {})
+        elif ran.outcome != "assertion" and has_suspect(app.conduct, limit):
+            if key not in healthy:  # With the same seed, the application makes the same random choices.
+                run(scenario, world.seed, replace(_NO_FAULTS, setup=plan.setup, clients=()))
+            stall, doubt = judge_stalls(app.conduct, [healthy[key]] if key in healthy else [], limit)
+            ran = replace(ran, stall=stall, detail=ran.detail or doubt)
+        history.add(ran)
         yield
 
     @cache

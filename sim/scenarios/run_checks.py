@@ -57,8 +57,9 @@ _APPLICATION: Final = {
     "assertion": ("the application's assertions hold", Kind.SAFETY),
     "exception": ("the application raises no other exception", Kind.SAFETY),
     "stalled": ("the application returns", Kind.LIVENESS),
+    "stopped": ("the application's consumers, watchers and tasks keep working", Kind.LIVENESS),
 }
-"""The ways in which a user's application can fail, keyed by the outcomes of an ``AppRan`` record."""
+"""The ways in which a user's application can fail: the outcomes of an ``AppRan`` record, and its ``stall``."""
 _NEEDS_EXACT_LEADERSHIP: Final = {"P15": P15, "L6": L6}
 """The properties that cannot be checked on real processes, with their titles."""
 _SAMPLED: Final = "real processes do not report the exact times of leadership changes"
@@ -81,9 +82,7 @@ def check_run(
         return CheckResult(failed)
     own = [_run_custom_checker(history, checker) for checker in checkers]
     own += [
-        verdict_from_findings(
-            outcome, title, [Finding(ran.detail)] if ran.outcome == outcome else [], examined=1, kind=kind
-        )
+        verdict_from_findings(outcome, title, _list_application_findings(ran, outcome), examined=1, kind=kind)
         for ran in history.of(AppRan)
         for outcome, (title, kind) in _APPLICATION.items()
     ]
@@ -98,6 +97,12 @@ def check_run(
         own.append(verdict_from_findings("L1", L1, [], examined=0, note=_SETTLED))
     checked = _check_with_allowed_losses(history, [name for name in names if name not in unchecked])
     return CheckResult((*checked.verdicts, *own, *failed))
+
+
+def _list_application_findings(ran: AppRan, outcome: str) -> list[Finding]:
+    if outcome == "stopped":
+        return [Finding(ran.stall)] if ran.stall else []
+    return [Finding(ran.detail)] if ran.outcome == outcome else []
 
 
 def _has_settled_early(history: History) -> bool:

@@ -169,10 +169,11 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     if (
         scenario.guest is None
         and plan.setup is not None
-        and (plan.setup.without or plan.setup.stop_after_ms or plan.setup.arguments)
+        and (plan.setup.without or plan.setup.stop_after_ms or plan.setup.stall_after_ms or plan.setup.arguments)
     ):
         raise BadPlanError(
-            "the settings without, stop_after_ms and arguments apply only to an application; remove them"
+            "the settings without, stop_after_ms, stall_after_ms and arguments apply only to an application;"
+            " remove them"
         )
     started = process_time()
     world = World(seed)

@@ -67,6 +67,8 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How long a user's application runs if it does not return, or 0 if it must return."""
     arguments: tuple[str, ...] = ()
     """The command-line arguments of a user's application."""
+    stall_after_ms: Millis = 0
+    """The silence after which a consumer or a watcher of a user's application has stalled, or 0 for a minute."""
 
     @property
     def sync_interval_ns(self) -> Nanos | None:

@@ -100,6 +100,7 @@ CHANGES: Final[dict[str, object]] = {
 APPLICATION_ONLY: Final[dict[str, object]] = {
     "without": (Guarantee.FAST_FAILOVER,),
     "stop_after_ms": 1,
+    "stall_after_ms": 1,
     "arguments": ("a",),
 }
 

@@ -85,6 +85,19 @@ def test_failure_that_never_recurs_is_inconclusive(capsys: pytest.CaptureFixture
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("last_whole_run", "code"), [(1, 5), (2, 0)])
+def test_search_is_inconclusive_if_most_seeds_skip_tests(
+    last_whole_run: int, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The suite passes, but its later runs end before the second test."""
+    monkeypatch.setattr(
+        search, "generate_faults", lambda *_, **__: (ProgramFault(FaultKind.SLOW_SERVER, "publish", 1, 1),)
+    )
+    found, result = command(capsys, *run_suite(f"run <= {last_whole_run} and report('late', True)"), "--seeds", "3")
+    assert (found, result["ended_early"]) == (code, 3 - last_whole_run)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("tests", "sentence"), [("sys.exit(1)", "fails on"), ("sys.exit(run > 0)", "sometimes fails")])
 def test_command_that_fails_without_faults_is_a_usage_error(
     tests: str, sentence: str, capsys: pytest.CaptureFixture[str]

@@ -220,10 +220,11 @@ def test_passing_result_remarks_on_a_task_that_died(
 
 
 def test_unhandled_timeout_is_a_remark_with_only_assertions(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The search continues with the next seed."""
+    """The search continues with the next seed, and is inconclusive because most seeds end early."""
     body = "await js.add_stream(name='S')\nfor _ in range(30): await js.publish('S', timeout=0.1)"
     code, result = command(capsys, application(tmp_path, CONNECT + body), "--seeds", "3", "--only-assertions")
-    assert (code, "main raised TimeoutError" in str(result["remarks"])) == (0, True)
+    assert (code, "main raised TimeoutError" in str(result["remarks"])) == (5, True)
+    assert (result["verdict"], result["ended_early"] >= 2) == ("inconclusive", True)
 
 
 def test_reduced_faults_raise_the_same_exception_as_their_seed(
@@ -244,7 +245,7 @@ def test_reduced_faults_raise_the_same_exception_as_their_seed(
     assert command(capsys, *seed)[1]["timeline"][-1].endswith(remark.removeprefix("main raised "))
 
 
-def test_passing_result_counts_early_ends_and_omitted_remarks(
+def test_inconclusive_result_counts_early_ends_and_omitted_remarks(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each publish has its own line, so most seeds get a remark of their own."""
@@ -253,7 +254,7 @@ def test_passing_result_counts_early_ends_and_omitted_remarks(
     search = [name, "--seeds", "10", "--only-assertions"]
     remarks = command(capsys, *search)[1]["remarks"]
 
-    assert main(["sim", "app", *search]) == 0
+    assert main(["sim", "app", *search]) == 5
     shown = capsys.readouterr().out
     assert f"{sum(map(len, remarks.values()))} of them ended early" in shown
     assert f"--json lists {len(remarks) - 5} more" in shown

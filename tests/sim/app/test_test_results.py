@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sim.programs.results import Outcome, decode_output_line, find_cause, generalise_cause, read_outcomes
+from sim.app.output import generalise_cause
+from sim.programs.results import Outcome, decode_output_line, find_cause, read_outcomes
 
 JUNIT = """<testsuites><testsuite>
 <testcase classname="shop" name="passes"/>
