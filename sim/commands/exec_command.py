@@ -81,7 +81,7 @@ def _judge_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> t
     if is_interrupted:
         return None, f"inconclusive: the search was interrupted after {runs}"
     if found:
-        return None, f"inconclusive: no failure occurred twice in {runs}"
+        return None, f"inconclusive: no failure in {runs} recurred reliably"
     if not seen.faults and seen.control is not None:
         return None, f"inconclusive: no fault found a suitable moment in {runs}"
     if 2 * seen.ended_early > seen.runs:

@@ -29,13 +29,22 @@ class Finding:
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether the test has failed twice. Once can be chance, because a run in real time never repeats exactly."""
-        return len(self.seeds) + self.replays[0] > 1
+        """Whether the faults explain the failure: it recurs in most replays or, until it is replayed, in another seed.
+
+        A test that fails now and then by itself also fails with two of many seeds, but rarely in most replays.
+        """
+        recurred, replays = self.replays
+        return 2 * recurred > replays if replays else len(self.seeds) > 1
 
     def is_shown_by(self, run: ProgramRun) -> bool:
         """Return whether the test fails in another run too."""
         is_alike = run.kind is self.run.kind and bool(run.ran.stall) == bool(self.run.ran.stall)
         return is_alike and self.test in run.list_failed_tests()
+
+
+def _rank_finding(finding: Finding) -> tuple[bool, bool, bool, int]:
+    is_replayed = finding.replays[1] > 0
+    return finding.run.kind is not Kind.STUCK, not is_replayed, not finding.is_confirmed, -len(finding.seeds)
 
 
 @final
@@ -90,13 +99,13 @@ class Findings:
                 found.run, found.cause = run, cause
 
     def list_findings(self) -> list[Finding]:
-        """Return the failures that needed a fault. Confirmed ones come first, and then the most frequent ones."""
+        """Return the failures that needed a fault. Replayed, confirmed and frequent ones come first, in that order."""
         kept = [each for each in self._groups.values() if each.test not in self.left_out]
         # A later run without faults can explain a stall.
         kept = [
             each for each in kept if not each.run.ran.stall or each.run.ran.detail or self._judge_stalls(each.run).stall
         ]
-        return sorted(kept, key=lambda each: (each.run.kind is not Kind.STUCK, not each.is_confirmed, -len(each.seeds)))
+        return sorted(kept, key=_rank_finding)
 
     def count_judged_tests(self) -> int:
         """Return the number of named tests that pass without faults."""

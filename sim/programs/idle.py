@@ -12,22 +12,23 @@ from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos
 from sim.world.world import NEVER
 
-QUIET: Final = 37 * MILLISECOND
-"""The silence before a connection counts as idle. It is not a round number, at which a sleeping test would wake."""
+QUIET: Final = 137 * MILLISECOND
+"""The silence before a program counts as idle. It is not a round number, at which a sleeping test would wake."""
+LONG_SILENCE: Final = 900 * MILLISECOND
+"""A silence that leaves time for a whole reconnect. nats.js discards what the program sends during one."""
 
 
 @final
 @dataclass
 class Activity:
-    """What one connection has done lately."""
+    """The open fetches of one connection."""
 
-    last_at: Nanos = 0
     _fetches: dict[tuple[str, str], tuple[Nanos, int]] = field(default_factory=dict)
     """For each consumer, the expiry of the last pull request without heartbeats, and the messages that it lacks."""
 
     def record_message(self, now: Nanos, seen: Traffic, message: Message) -> None:
         """Record a message from or to the program."""
-        self.last_at, key = now, (seen.stream, seen.consumer)
+        key = seen.stream, seen.consumer
         if seen.kind == "pull":
             pull = decode_pull_request(message.payload())
             if not pull.idle_heartbeat and (pull.expires or not pull.no_wait):
@@ -37,15 +38,14 @@ class Activity:
             if lacking > 1:
                 self._fetches[key] = expiry, lacking - 1
 
-    def is_idle(self, now: Nanos, conversation: Conversation) -> bool:
-        """Return whether the connection is silent, and has no fetch or core subscription that would miss a message.
+    def can_reconnect(self, now: Nanos, conversation: Conversation) -> bool:
+        """Return whether the connection has no fetch or core subscription that would miss a message.
 
         A client library repeats a pull request with heartbeats by itself, but one without them just times out.
         """
         connection = conversation.connection
         return (
             connection is not None
-            and now - self.last_at >= QUIET
             and all(expiry + QUIET < now for expiry, _ in self._fetches.values())
             and all(each.subject.startswith(b"_INBOX.") for each in connection.subs.values())
         )

@@ -21,7 +21,7 @@ from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
 from refjs.explain.rules.phrases import printable
 from sim.app.traffic import EVENTS_MAX, Journal, Traffic
-from sim.programs.idle import QUIET, Activity
+from sim.programs.idle import LONG_SILENCE, QUIET, Activity
 from sim.programs.plan import MILD_FAULTS, FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
 
 _EFFECTS: Final[dict[FaultKind, tuple[Action | None, str]]] = {
@@ -57,6 +57,9 @@ class Injector:
         self._kill_program = kill_program
         self._waiting = list(plan.faults)
         self._calm_since: Nanos = 0
+        self._last_message_at = began
+        self._last_moment: Conversation | None = None
+        """The connection of the last moment."""
         self._counts = Counter[str]()
         self._traffic: dict[Conversation, Traffic] = {}
         self._activity = defaultdict[Conversation, Activity](Activity)
@@ -92,6 +95,7 @@ class Injector:
         if seen.kind not in ("delivery", "reply"):
             self._get_or_create_traffic_log(conversation).record_message(message)
         self._activity[conversation].record_message(self._sandbox.now, seen, message)
+        self._end_silence()
         possible = _list_possible_faults(seen, message)
         if not possible:
             return None
@@ -103,18 +107,26 @@ class Injector:
         nth = self._counts[seen.kind]
         if len(self.moments) < EVENTS_MAX:
             self.moments.append(Moment(cast("Trigger", seen.kind), nth, seen.stream, possible))
+            self._last_moment = conversation
         for fault in self._waiting:
             if fault.at == seen.kind and fault.nth <= nth and self._can_start_fault(fault, seen, possible):
                 self._waiting.remove(fault)
                 where = f"{seen.kind.replace('api', 'API request')} {nth}"
                 if fault.fault is FaultKind.RECONNECT:
-                    self._close_when_idle(fault, conversation, where)
+                    self._close_when_idle(fault, conversation, where, self._counts.total())
                     return None
                 self._record_hit(fault, f"at {where}")
                 self._start_fault(fault, conversation, seen, message)
                 action = _EFFECTS[fault.fault][0]
                 return None if action is None else Rule(action=action)
         return None
+
+    def _end_silence(self) -> None:
+        """Mark the last moment if a long silence has followed it, and its connection has stayed open."""
+        now, conversation = self._sandbox.now, self._last_moment
+        if now - self._last_message_at >= LONG_SILENCE and conversation is not None and not conversation.is_closed:
+            self.moments[-1] = self.moments[-1]._replace(precedes_silence=True)
+        self._last_message_at = now
 
     def _record_hit(self, fault: ProgramFault, when: str) -> None:
         is_pause = fault.fault in (FaultKind.PAUSE_LEADER, FaultKind.SLOW_SERVER)
@@ -123,18 +135,22 @@ class Injector:
         self.hits[fault] = self._calm_since, f"FAULT {when}: {_EFFECTS[fault.fault][1]}{lasting}"
 
     def _close_when_idle(
-        self, fault: ProgramFault, conversation: Conversation, where: str, *, asked: bool = False
+        self, fault: ProgramFault, conversation: Conversation, where: str, count: int, *, asked: bool = False
     ) -> None:
-        """Close a silent connection once it has answered a PING, because a program without CPU time is silent too."""
-        sandbox, again = self._sandbox, partial(self._close_when_idle, fault, conversation, where)
-        if conversation.is_closed:
-            self._waiting.append(fault)  # The next connection gets the fault.
-        elif (
+        """Close a connection in the silence after the program's ``count``-th moment, or else never.
+
+        The connection must first answer a PING, because a program without CPU time is silent too.
+        """
+        sandbox, again = self._sandbox, partial(self._close_when_idle, fault, conversation, where, count)
+        if conversation.is_closed or self._counts.total() > count:
+            return
+        if (
             sandbox.outages
+            or sandbox.now - self._last_message_at < QUIET
             or self._get_or_create_traffic_log(conversation).has_unanswered_request
-            or not self._activity[conversation].is_idle(sandbox.now, conversation)
+            or not self._activity[conversation].can_reconnect(sandbox.now, conversation)
         ):
-            sandbox.schedule_after_delay(QUIET, again)
+            sandbox.schedule_after_delay(QUIET // 4, again)
         elif not asked or conversation.pings:
             if not asked:
                 conversation.ping()

@@ -20,7 +20,7 @@ Trigger = Literal["publish", "ack", "delivery", "api"]
 
 _FAULTS_MAX: Final = 3
 MILD_FAULTS_MAX: Final = 8
-"""Mild faults are short, and a busy connection never gets its reconnect, so a run can take more of them."""
+"""Mild faults are short, so a run can take more of them."""
 _FILE_MAX: Final = 1 << 20
 _WEIGHTS: Final = {"publish": 4, "ack": 4, "delivery": 2, "api": 1}
 
@@ -88,6 +88,8 @@ class Moment(NamedTuple):
     nth: int
     stream: str
     faults: tuple[FaultKind, ...]
+    precedes_silence: bool = False
+    """Whether the program then sent and received nothing for long enough to reconnect unnoticed."""
 
 
 def load_program_plan(path: Path) -> ProgramPlan:
@@ -107,17 +109,19 @@ def restrict_moments(moments: Sequence[Moment], level: Level) -> Sequence[Moment
     if level is Level.SEVERE:
         return moments
     kept = [each for each in moments if each.at != "api"]
-    return [each._replace(faults=MILD_FAULTS) for each in kept] if level is Level.MILD else kept
+    if level is Level.MODERATE:
+        return kept
+    return [each._replace(faults=MILD_FAULTS if each.precedes_silence else (FaultKind.SLOW_SERVER,)) for each in kept]
 
 
 def generate_faults(
     seed: int, moments: Sequence[Moment], *, may_kill: bool, level: Level = Level.SEVERE
 ) -> tuple[ProgramFault, ...]:
     """Return the faults of a seed. The kind of message and its stream are drawn first, so that polling gets few."""
-    rng, groups = World(seed).stream("plan"), dict[tuple[str, str], list[Moment]]()
+    rng, groups = World(seed).stream("plan"), dict[tuple[str, str, bool], list[Moment]]()
     for moment in moments:
-        groups.setdefault((moment.at, moment.stream), []).append(moment)
-    weighted = [group for (at, _), group in groups.items() for _ in range(_WEIGHTS[at])]
+        groups.setdefault((moment.at, moment.stream, FaultKind.RECONNECT in moment.faults), []).append(moment)
+    weighted = [group for (at, _, _), group in groups.items() for _ in range(_WEIGHTS[at])]
     faults: dict[tuple[str, int], ProgramFault] = {}
     for _ in range(MILD_FAULTS_MAX if level is Level.MILD else 1 + rng.below(_FAULTS_MAX)):
         group = weighted[rng.below(len(weighted))]

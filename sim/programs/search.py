@@ -27,6 +27,9 @@ from sim.programs.runner import ProgramRun, TimeLimit, run_program
 from sim.wording import format_count
 
 REPLAYS: Final = 3
+CONTROLS: Final = 9
+"""The runs without faults that a failing test must pass. Whatever its own rate of failure, a flaky test passes them all
+and then fails in most replays with a probability below 2 %."""
 SHRUNK_MAX: Final = 3
 """The number of findings that are shrunk and replayed. Each takes up to eleven more runs."""
 _FIRST_RUN_SECONDS: Final = 600
@@ -105,7 +108,12 @@ class ProgramSearch:
     async def _play_controls(self, plan: ProgramPlan, count: int) -> ProgramRun | None:
         """Run the command without the plan's faults. Return the first such run, or None after an internal error."""
         self.progress.update(description="running the command without faults")
-        for run in await self._collect_runs([replace(plan, faults=())] * count):
+
+        def explains_all(run: ProgramRun) -> bool:
+            failed = {*self.seen.left_out, *run.list_failed_tests()}
+            return all(each.test in failed for each in self.seen.list_findings())
+
+        for run in await self._collect_runs([replace(plan, faults=())] * count, explains_all):
             if run.kind is Kind.STUCK:
                 self.seen.add_run(run)
                 return None
@@ -151,8 +159,7 @@ class ProgramSearch:
         found = self.seen.list_findings()
         if not found or found[0].run.kind is Kind.STUCK:
             return
-        # A test that fails now and then by itself must have as many chances to fail without faults as in the replays.
-        await self._play_controls(healthy, REPLAYS - 1)
+        await self._play_controls(healthy, CONTROLS - 1)
         found = self.seen.list_findings()[: 1 if self.stops_early else SHRUNK_MAX]
         for number, finding in enumerate(found, 1):
             self.progress.update(description=f"reducing the faults of failure {number} of {len(found)}")

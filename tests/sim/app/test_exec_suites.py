@@ -13,7 +13,7 @@ import pytest
 
 from refjs.cli.main import main
 from sim.programs import search
-from sim.programs.plan import MILD_FAULTS, FaultKind, Level, Moment, ProgramFault, ProgramPlan, restrict_moments
+from sim.programs.plan import FaultKind, Level, Moment, ProgramFault, ProgramPlan, restrict_moments
 from tests.sim.app.test_applications import command
 
 SUITE = r"""
@@ -65,8 +65,8 @@ def reconnects(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.long
 @pytest.mark.usefixtures("reconnects")
 def test_tests_that_fail_without_faults_are_left_out(capsys: pytest.CaptureFixture[str]) -> None:
-    """The flaky test passes the first run only. All seeds run, and their failures are one finding."""
-    tests = "report('broken', False); report('flaky', run == 0); report('idle', is_connected(0.5))"
+    """The flaky test fails with both seeds, but in only one run without faults. All seeds run, and their failures are one finding."""
+    tests = "report('broken', False); report('flaky', run not in (1, 2, 9)); report('idle', is_connected(0.5))"
 
     code, result = command(capsys, *run_suite(tests), "--seeds", "2")
 
@@ -78,10 +78,26 @@ def test_tests_that_fail_without_faults_are_left_out(capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.long
-def test_failure_that_never_recurs_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> None:
-    """Only the second run fails."""
-    code, result = command(capsys, *run_suite("report('once', run != 1)"), "--seeds", "1", "--level", "mild")
-    assert (code, result["verdict"], result["replays"]) == (5, "inconclusive", [0, 3])
+@pytest.mark.parametrize(("failing", "recurred"), [((1,), 0), ((1, 2, 12), 1)])
+def test_failure_that_rarely_recurs_is_inconclusive(
+    failing: tuple[int, ...], recurred: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The test fails by itself in some runs: with one or both seeds, and in at most one replay."""
+    code, result = command(
+        capsys, *run_suite(f"report('flaky', run not in {failing})"), "--seeds", "2", "--level", "mild"
+    )
+    assert (code, result["verdict"], result["replays"]) == (5, "inconclusive", [recurred, 3])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("silence", "code"), [(0.3, 0), (1.2, 3)])
+def test_mild_level_breaks_a_connection_only_in_a_long_silence(
+    silence: float, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client cannot reconnect, so its test fails if the fault happens."""
+    monkeypatch.setattr(search, "REPLAYS", 1)
+    tests = f"report('idle', is_connected({silence})); link.settimeout(5); ask(b'$JS.API.INFO', b'')"
+    assert command(capsys, *run_suite(tests), "--level", "mild", "--seeds", "3", "--fail-fast")[0] == code
 
 
 @pytest.mark.long
@@ -157,7 +173,7 @@ def test_milder_levels_spare_api_requests() -> None:
     """Tests set up and clean up with API requests."""
     api, publish = Moment("api", 1, "S", (FaultKind.DISCONNECT,)), Moment("publish", 1, "S", (FaultKind.LOST_REPLY,))
     assert [list(restrict_moments([api, publish], level)) for level in Level] == [
-        [publish._replace(faults=MILD_FAULTS)],
+        [publish._replace(faults=(FaultKind.SLOW_SERVER,))],
         [publish],
         [api, publish],
     ]
