@@ -29,6 +29,8 @@ _CAUSES: Final = (
     r"FAIL|^not ok",
 )
 """Patterns for the line of output that says why a test failed, with the most telling first."""
+_RANDOM_ID: Final = re.compile(r"(?i:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{16,})|\b0[0-9A-Z]{25}\b")
+"""Matches a UUID, a long hexadecimal number or a ULID, with which a test has another name in every run."""
 
 
 class Outcome(NamedTuple):
@@ -78,6 +80,7 @@ def read_outcomes(output: Path, junit: Path) -> dict[str, Outcome]:
 
 def _add_outcome(outcomes: dict[str, Outcome], name: str, outcome: Outcome) -> None:
     """Add a result. A test that runs several times has failed if it failed once."""
+    name = _RANDOM_ID.sub("#", name)
     if name not in outcomes or not outcomes[name].has_failed:
         outcomes[name] = outcome
 
@@ -132,9 +135,14 @@ def _append_go_output(kept: deque[str], text: str) -> None:
 
 
 def _read_junit(path: Path) -> Iterator[tuple[str, Outcome]]:
-    for _, case in ET.iterparse(path):  # noqa: S314 - the user's own command wrote it, and expat limits entities
-        if case.tag == "testcase":
-            name = clean_line(f"{case.get('classname', '')} {case.get('name', '')}") or "unnamed test"
+    suites: list[str] = []
+    for event, case in ET.iterparse(path, ("start", "end")):  # noqa: S314 - the user's own file; expat limits entities
+        if case.tag == "testsuite":
+            suites = [*suites, case.get("name", "")] if event == "start" else suites[:-1]
+        elif case.tag == "testcase" and event == "end":
+            # A framework without classes omits the class name, or gives every test the same one, as node:test does.
+            owners = suites if case.get("classname") in (None, "", "test") else [case.get("classname", "")]
+            name = clean_line(" ".join([*owners, case.get("name", "")])) or "unnamed test"
             problem = next((each for each in case if each.tag in ("failure", "error")), None)
             if problem is not None:
                 texts = f"{problem.get('message', '')}\n{problem.text or ''}\n{problem.get('type', 'failed')}"

@@ -65,7 +65,7 @@ def reconnects(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.long
 @pytest.mark.usefixtures("reconnects")
 def test_tests_that_fail_without_faults_are_left_out(capsys: pytest.CaptureFixture[str]) -> None:
-    """The flaky test fails with both seeds, but in only one run without faults. All seeds run, and their failures are one finding."""
+    """The flaky test fails in only one run without faults. All seeds run, and their failures are one finding."""
     tests = "report('broken', False); report('flaky', run not in (1, 2, 9)); report('idle', is_connected(0.5))"
 
     code, result = command(capsys, *run_suite(tests), "--seeds", "2")

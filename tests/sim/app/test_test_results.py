@@ -77,6 +77,28 @@ def test_junit_file_or_folder_gives_each_test_and_its_message(name: str, tmp_pat
     assert (len(outcomes), list_causes(outcomes)) == (3, {"shop fails": "assert 1 == 2", "shop breaks": "IOError"})
 
 
+def test_tests_without_a_class_are_named_by_their_suites(tmp_path: Path) -> None:
+    """Two ``describe`` blocks of node:test can each have a test of the same name."""
+    case = '<testcase name="stores" classname="test">{}</testcase>'.format
+    inner = f'<testsuite name="old">{case("<failure/>")}</testsuite>'
+    (tmp_path / "output").touch()
+    (tmp_path / "junit.xml").write_text(
+        f'<testsuites><testsuite name="orders">{inner}{case("")}</testsuite></testsuites>'
+    )
+    outcomes = read_outcomes(tmp_path / "output", tmp_path / "junit.xml")
+    assert {name: each.has_failed for name, each in outcomes.items()} == {
+        "orders old stores": True,
+        "orders stores": False,
+    }
+
+
+def test_random_id_is_no_part_of_a_test_name(tmp_path: Path) -> None:
+    """Runs can then be compared, while numbered cases stay apart."""
+    names = "T/a22bb451-da99-4802-9877-d1517eea1299", "U/01ARZ3NDEKTSV4RRFFQ69G5FAV", "V/1", "V/2"
+    outcomes = read_go_tests(tmp_path, *((each, "pass", []) for each in names))
+    assert list(outcomes) == ["p T/#", "p U/#", "p V/1", "p V/2"]
+
+
 def test_causes_are_equal_if_only_numbers_and_random_names_differ() -> None:
     """Two lines of one file are two causes."""
     one, same, other = "a.go:7: S_1f3 has 4", "a.go:7: S_9c0 has 12", "a.go:17: S_1f3 has 4"
