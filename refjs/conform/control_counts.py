@@ -48,17 +48,27 @@ class Counts(NamedTuple):
         return Counts(self.side, self.candidate + on_candidate, self.control + on_control, self.rounds + 1)
 
     @property
-    def is_proven(self) -> bool:
-        """Whether equal servers would hardly ever give counts that are so far apart (Fisher's exact test)."""
+    def chance(self) -> float:
+        """The probability that equal servers give counts that are so far apart (Fisher's exact test)."""
         shown, rounds = self.candidate + self.control, self.rounds
         ways = sum(comb(rounds, each) * comb(rounds, shown - each) for each in range(self.candidate, shown + 1))
-        return ways / comb(2 * rounds, shown) <= _CHANCE_MAX
+        return ways / comb(2 * rounds, shown)
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether chance hardly ever explains the counts."""
+        return self.chance <= _CHANCE_MAX
+
+    @property
+    def is_worth_a_round(self) -> bool:
+        """Whether further plays could strengthen the evidence."""
+        is_plausible = _RARE * self.candidate >= self.rounds and _RARE * self.control < self.candidate
+        return is_plausible and self.rounds < _ROUNDS_MAX
 
     @property
     def needs_round(self) -> bool:
         """Whether the difference is not proven yet, and further plays could prove it."""
-        is_plausible = _RARE * self.candidate >= self.rounds and _RARE * self.control < self.candidate
-        return is_plausible and self.rounds < _ROUNDS_MAX and not self.is_proven
+        return self.is_worth_a_round and not self.is_proven
 
     def describe(self) -> str:
         """Return both counts and the opinion of refjs."""

@@ -79,8 +79,8 @@ def test_an_unanswered_request_is_a_finding_only_if_the_control_answers_it() -> 
     silent, working = answer_publishes_with(UNAVAILABLE), answer_publishes_with({})
     ((worse,), _), ((better,), _) = search(silent, working, "stopped"), search(working, silent, "stopped")
     assert [each.counts and (each.counts.is_fix, each.counts.rounds) for each in (worse, better)] == [
-        (False, 6),
-        (True, 6),
+        (False, 8),
+        (True, 8),
     ]
 
 
@@ -88,6 +88,18 @@ def test_a_difference_in_few_rounds_is_dropped() -> None:
     """Elections make two correct clusters differ now and then."""
     found, rounds = search(answer_publishes_with(UNAVAILABLE, every=5), answer_publishes_with({}), "stopped")
     assert (found, rounds.dropped, rounds.unconfirmed) == ([], 1, 0)
+
+
+def test_nine_plays_against_one_can_be_the_chance_of_a_random_placement() -> None:
+    """Two equal servers have given these counts. The rounds after the tenth show that the two do not differ."""
+
+    def fail_in_rounds(failing: set[int]) -> Play:
+        rounds = count()
+        return lambda *played: answer_publishes_with(UNAVAILABLE if next(rounds) in failing else {})(*played)
+
+    candidate, control = fail_in_rounds({0, 1, 2, 4, 5, 6, 7, 8, 9, 11}), fail_in_rounds({5, 10, 11, 12})
+    found, rounds = search(candidate, control, "stopped")
+    assert (found, rounds.dropped) == ([], 1)
 
 
 @pytest.mark.long

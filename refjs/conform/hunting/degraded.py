@@ -37,6 +37,11 @@ Play: TypeAlias = Callable[[Layout, Lanes], list[list[Json]]]
 
 _NEW_LANES: Final = 40
 _FAILED_MAX: Final = 3
+_CHANCE_MAX: Final = 1 / 12_000
+"""Eight plays against none are enough. That is stricter than in the other searches, for two reasons.
+
+Random placement makes dozens of lanes differ in every hunt, and no shrinking tests a lane's difference again.
+"""
 
 
 def play_on_processes(command: str, layout: Layout, lanes: Lanes) -> list[list[Json]]:
@@ -132,11 +137,12 @@ class DegradedSearch:
             shown = trace.outcomes and trace.outcomes.candidate
             counts = before.add_round(on_candidate=one[-1] == shown, on_control=other[-1] == shown)
             suspects[symptom] = _Suspect(trace, counts)
-            if counts.is_proven:
+            is_proven = counts.chance <= _CHANCE_MAX
+            if is_proven:
                 self._proven.add((state.name, symptom))
                 self._report(replace(describe_lane_failure(trace), counts=counts))
-            if not counts.needs_round:
-                self.dropped += not counts.is_proven
+            if is_proven or not counts.is_worth_a_round:
+                self.dropped += not is_proven
                 del suspects[symptom]
         for lane, one, other in [*zip(lanes, ours, theirs, strict=True)][len(known) :]:
             at = next((at for at, each in enumerate(one) if not _is_as_good(lane[at], each, other[at])), None)

@@ -64,7 +64,7 @@ the machine is overloaded.
 _CLUSTER_SECONDS: Final = 120.0
 """The least time in which a hunt of all levels operates clusters. One trace takes about a minute."""
 _DEGRADED_SECONDS: Final = 540.0
-"""The least time for the search on degraded clusters, in which a difference takes six rounds of up to a minute."""
+"""The least time for the search on degraded clusters, in which a difference takes eight rounds of up to a minute."""
 _CLUSTER_SHARE: Final = 0.05
 """The share for each of the two searches on clusters, if others run too. Their servers use several times as much."""
 _CLUSTER_PAIRS_MAX: Final = 4

@@ -53,7 +53,7 @@ _CLUSTER_CRASH_SECONDS_MIN: Final = 240.0
 _DEGRADED_AT_ONCE: Final = 8
 """The number of rounds on degraded clusters that run at once. They mostly wait for timeouts."""
 _DEGRADED_RESERVE: Final = 0.4
-"""The fraction of that search's time in which it only confirms differences. Each needs five more rounds."""
+"""The fraction of that search's time in which it only confirms differences. Each needs seven more rounds."""
 _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
