@@ -22,7 +22,7 @@ from refjs.core.engine.events import (
 )
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import ConnId
-from refjs.core.wire.leaf import LeafParser
+from refjs.core.wire.leaf import LeafMessage, LeafParser
 from refjs.core.wire.parser import Parser
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
@@ -153,13 +153,25 @@ def test_leaf_password_check_does_not_block_other_clients(*, matches: bool) -> N
 
 
 @pytest.mark.req("PRO-AUT-002", "LEAF-AUT-001")
-def test_leaf_repeating_connect_during_the_check_is_closed() -> None:
-    """A leaf node that repeats CONNECT during the check is closed, and the rest of its input is ignored."""
+def test_leaf_repeating_connect_during_the_check_gets_no_second_check() -> None:
+    """The other CONNECTs wait for the check, and are ignored after it has failed."""
     talk, leaf = Talk(), ConnId(3)
     talk.broker.step(LeafOpened(leaf, "127.0.0.1", 1), 0)
     effects = talk.broker.step(LeafReceived(leaf, LeafParser().feed(b'CONNECT {"user":"a","pass":"x"}\r\n' * 3)), 0)
     assert sum(isinstance(each, CheckPassword) for each in effects) == 1
-    assert CloseConnection(leaf, "Protocol Violation") in effects
+    effects = talk.broker.step(PasswordChecked(leaf, matches=False), 0)
+    assert [type(each) for each in effects if isinstance(each, CheckPassword | CloseConnection)] == [CloseConnection]
+
+
+@pytest.mark.req("LEAF-CON-005")
+def test_leaf_that_sends_too_much_during_the_check_is_closed() -> None:
+    """The server holds at most 8 MiB for a leaf node that it has not admitted."""
+    talk, leaf, parser = Talk(), ConnId(3), LeafParser()
+    talk.broker.step(LeafOpened(leaf, "127.0.0.1", 1), 0)
+    talk.broker.step(LeafReceived(leaf, parser.feed(b'CONNECT {"user":"a","pass":"x"}\r\n')), 0)
+    message = LeafMessage(b"a", b"", [], 0, bytes(1 << 20))
+    assert talk.broker.step(LeafReceived(leaf, [message] * 7), 0) == []
+    assert any(isinstance(each, CloseConnection) for each in talk.broker.step(LeafReceived(leaf, [message]), 0))
 
 
 @pytest.mark.req("PRO-AUT-002", "PRO-AUT-008")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import permutations
 from pathlib import Path
@@ -18,9 +19,13 @@ from nats.errors import TimeoutError as NatsTimeoutError
 from nats.js.api import ConsumerConfig
 
 from refjs.core.account.claims.jwt import decode_base64url
+from refjs.testing.cluster import free_ports
 from refjs.testing.identities import user_key
+from refjs.testing.peer import ServerProcess
 from tests.core.broker.test_callout import ISSUER, response, user_of
+from tests.e2e import conftest
 from tests.e2e.test_operator_mode import Realm
+from tests.server.reloads.peers import Peer
 from tests.support.certificates import Authority
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected
 from tests.support.waiting import until_async
@@ -335,6 +340,22 @@ def test_leaf_authenticates_against_a_bcrypt_password(kinds: tuple[Kind, Kind]) 
 
     for pair in opened(kinds, hub, leaf):
         pair.play(scenario)
+
+
+@pytest.mark.req("LEAF-CON-005")
+@pytest.mark.parametrize("kind", conftest.KINDS)
+def test_operations_of_a_leaf_wait_for_its_pending_login(kind: Callable[..., ServerProcess]) -> None:
+    """A message and a PING directly after CONNECT are served if the password matches its hash, and otherwise not."""
+    digest, (port,) = bcrypt.hashpw(b"pw", bcrypt.gensalt(4, prefix=b"2a")).decode(), free_ports(1)
+    config = f'authorization: {{user: u, password: "{digest}"}}\nleafnodes: {{listen: "127.0.0.1:{port}"}}'
+    with kind(config=config, jetstream=False) as hub, closing(Peer(hub.port)) as client:
+        client.exchange(b'CONNECT {"user":"u","pass":"pw","verbose":false}\r\nSUB a 1\r\n')
+        for password in (b"no", b"pw"):
+            with closing(Peer(port)) as leaf:
+                leaf.read_until(b"\r\n")
+                lines = leaf.exchange(b'CONNECT {"user":"u","pass":"%b"}\r\nLMSG a 2\r\n%b\r\n' % (password, password))
+                assert (b"-ERR 'Authorization Violation'" in lines) == leaf.closed == (password == b"no")
+        assert client.exchange() == [b"MSG a 1 2", b"pw"]
 
 
 @pytest.mark.req("LEAF-CON-002", "PRO-AUT-004")

@@ -98,8 +98,6 @@ class _Visit:
         elif user:
             said |= {"user": user, "pass": password, "auth_token": password}
         peer.write(b"CONNECT %b\r\n" % json.dumps(said).encode())
-        if port == "leaf":
-            peer.read_until(b"\r\n")  # A leaf node may send nothing else until the hub has accepted it.
         peer.exchange(b"SUB reply 9\r\n" if port == "client" else b"")
         return peer
 

@@ -40,6 +40,9 @@ _DUPLICATE: Final = "Duplicate Remote LeafNode Connection"
 _OLD_VERSION_TEXT: Final = "connection rejected since minimum version required is"
 _OF_SYSTEM: Final = (b"$SYS.REQ.", b"$SYS.DEBUG.")
 _OF_OTHER_ACCOUNTS: Final = (b"$SYS.REQ.ACCOUNT.PING.", b"$SYS.REQ.SERVER.PING.")
+_HELD_BYTES: Final = 8 << 20
+_OPERATION_BYTES: Final = 128
+"""What a held operation counts for, apart from a message's body."""
 
 
 @final
@@ -54,6 +57,8 @@ class LeafConnections:
         self._remotes: dict[ConnId, HubReached] = {}
         self.links: dict[ConnId, LeafLink] = {}
         self._timers: dict[ConnId, Timer] = {}
+        self._held: dict[ConnId, list[LeafOperation]] = {}
+        """The operations that have arrived while a login is pending (LEAF-CON-005)."""
         self._loops = LoopDetection(engine.rng)
         self._cluster_name = engine.options.cluster_name
 
@@ -105,6 +110,7 @@ class LeafConnections:
             return
         link = self.links.pop(conn, None)
         remote = self._remotes.pop(conn, None)
+        self._held.pop(conn, None)
         self._engine.timers.cancel_and_release(self._timers.pop(conn))
         self._logins.forget(connection)
         if link is not None:
@@ -163,11 +169,20 @@ class LeafConnections:
         for operation in operations:
             if connection.closing:
                 return
+            if self._held and self._logins.is_login_pending(connection):
+                self._hold_operation(connection, operation)
+                continue
             if connection.barred and not isinstance(operation, Connect | InfoGiven | Violation):
                 self._close_with_error(connection, "Authorization Violation")
                 return
             self._handle_operation(connection, operation)
             self._router.deliver_server_messages()
+
+    def _hold_operation(self, connection: Connection, operation: LeafOperation) -> None:
+        self._held[connection.id].append(operation)
+        connection.held_size += _OPERATION_BYTES + (len(operation.body) if isinstance(operation, LeafMessage) else 0)
+        if connection.held_size > _HELD_BYTES:
+            self._close_with_error(connection, "Authentication Timeout")
 
     def _handle_operation(self, connection: Connection, operation: LeafOperation) -> None:
         match operation:
@@ -203,12 +218,10 @@ class LeafConnections:
         """Handle CONNECT from an inbound leaf node, and accept or reject the leaf node (LEAF-CON-004, LEAF-AUT-001)."""
         if connection.kind is ConnectionKind.LEAF_REMOTE:
             return
-        if self._logins.is_login_pending(connection):
-            connection.close_with_error("")  # The leaf node sent a second CONNECT while its login was pending.
-            return
         checked = self._logins.authenticate_connect(connection, operation.options)
         if isinstance(checked, Undecided):
             self._engine.timers.set(self._timers[connection.id], None)  # The auth callout has its own timeout.
+            self._held[connection.id], connection.held_size = [], 0
         else:
             self._accept_or_reject_leaf(connection, checked)
 
@@ -219,12 +232,12 @@ class LeafConnections:
             self.decide(conn, granted if matches else LoginRefused())
 
     def decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
-        """Complete the pending login of a leaf node."""
+        """Complete the pending login of a leaf node, and handle the operations that it has sent meanwhile."""
         connection = self._connections.get(conn)
         checked = self._logins.complete_pending_login(connection, verdict) if connection is not None else None
         if connection is not None and checked is not None and not connection.closing:
-            self._router.dirty.append(connection)
             self._accept_or_reject_leaf(connection, checked)
+            self.receive(conn, self._held.pop(conn, []))
 
     def _accept_or_reject_leaf(self, connection: Connection, admitted: LeafConnect | LoginRefused) -> None:
         if isinstance(admitted, LoginRefused):
