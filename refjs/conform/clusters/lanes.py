@@ -120,15 +120,20 @@ class _Player:
         return operator.pop_response(inbox)
 
     def _await_replicas(self, action: Action) -> _Waiting:
-        """Poll as a script does. After a scale-down, it looks only at the number of servers."""
+        """Poll as a script does. After a scale-down, it relies on the number of servers.
+
+        nats-server lists the new number one commit of the metadata too early, with the status ``meta``. The poll
+        continues then, because a request would race with that commit.
+        """
         end, gap = self._now() + _TIMEOUT, 0
         while self._now() < end:
             info = yield from self._request(Action(do=Verb.REQUEST, subject=f"{API}STREAM.INFO.{action.subject}"))
             group, wanted = get_nested_field(info, "cluster"), get_nested_field(info, "config", "num_replicas")
             before = get_nested_field(group, "desired", "origin", "replicas")
             shrinks = isinstance(before, int) and isinstance(wanted, int) and before > wanted
+            has_shrunk = shrinks and get_nested_field(group, "desired", "status", "type") != "meta"
             is_complete = len(group_member_names(group, self.operator)) == wanted
-            if wanted is None or (is_complete and (shrinks or not get_nested_field(group, "desired"))):
+            if wanted is None or (is_complete and (has_shrunk or not get_nested_field(group, "desired"))):
                 break
             resume, gap = self._now() + gap, gap + _TICK
             while self._now() < resume:

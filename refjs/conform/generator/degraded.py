@@ -83,8 +83,9 @@ def draw_lane(chance: Random, state: State, stream: str) -> list[Action]:
     else:
         if not lane.config:
             lane.create()
-        for _ in range(chance.randint(1, 3)):
-            chance.choice((lane.ask_about_messages, lane.ask_about_consumer, lane.ask_about_stream, lane.reconfigure))()
+        requests = lane.ask_about_messages, lane.ask_about_consumer, lane.ask_about_stream, lane.reconfigure
+        for ask in chance.choices(requests, (1, 1, 1, 2), k=chance.randint(1, 3)):
+            ask()
         lane.ask(f"STREAM.INFO.{stream}")
         lane.ask(f"CONSUMER.INFO.{stream}.C")
         lane.actions.append(Action(do=Verb.LOOK, subject=ADVISORIES, server=stream))
@@ -98,12 +99,14 @@ class _Lane:
         self.actions: list[Action] = []
         self.config: dict[str, Json] = {}
         self.entry = 0
+        self._first_servers = ""
 
     def ask(self, endpoint: str, body: Json = None, via: Via = Via.OWNER, verb: Verb = Verb.REQUEST) -> None:
         self.actions.append(Action(do=verb, subject=API + endpoint, json=body, via=via, entry=self.entry))
 
     def _draw_server(self) -> str:
-        return f"n{self._chance.randint(1, 3)}"
+        """Prefer the servers on which the stream was created, because most requests reject any other."""
+        return f"n{self._chance.choice('123' + 3 * self._first_servers)}"
 
     def _publish(self, message_id: str) -> None:
         headers = {"Nats-Msg-Id": message_id}
@@ -115,9 +118,10 @@ class _Lane:
 
     def create(self) -> None:
         choice = self._chance.choice
-        place = choice([*_PLACES, _PLACES[-1], _PLACES[-1]])
+        place = choice([*_PLACES, "at12", "at12", "at123", "at123"])  # Most states affect n3: a member, or the spare.
+        self._first_servers = place.removeprefix("at")
         self.config = {"name": self._name, "storage": choice(("file", "memory")), "allow_direct": True}
-        self.config |= {"num_replicas": len(place.removeprefix("at")), "placement": {"tags": [place]}}
+        self.config |= {"num_replicas": len(self._first_servers), "placement": {"tags": [place]}}
         self.ask(f"STREAM.CREATE.{self._name}", self.config)
         self._put_consumer("C", **choice(({}, {}, {}, {"pause_until": _LATER})))
         self._publish("1")
@@ -175,9 +179,11 @@ class _Lane:
         self.ask(*self._chance.choice(requests), Via.SYSTEM)
 
     def reconfigure(self) -> None:
-        """Change the stream's limits or servers, wait for the change, and often send a request that could collide."""
+        """Change the stream's limits or servers, wait for the change, and send a request that could collide."""
         name, choice, server = self._name, self._chance.choice, self._draw_server()
-        kind = choice(("limit", "scale", "scale", "place", "peer", "move"))
+        kind = choice(("limit", "scale", "scale", "place", "peer", "move", "move"))
+        if kind in ("peer", "move") and "placement" in self.config and self._chance.randrange(4):
+            self.update(placement=None)  # The first placement matches no other server.
         if kind == "peer":
             self.ask(f"STREAM.PEER.{choice(('REMOVE', 'EVACUATE'))}.{name}", {"peer": server})
         elif kind == "move":
@@ -187,11 +193,11 @@ class _Lane:
         else:
             self.update(**({"max_msgs": 9} if kind == "limit" else {"num_replicas": choice((1, 2, 3))}))
         self.actions.append(Action(do=Verb.SETTLE, subject=name))
-        follows = choice(("", "create", "place", "evacuate"))
+        follows = choice(("create", "place", "evacuate"))
         if follows == "create":
             self.ask(f"STREAM.CREATE.{name}", self.config)
         elif follows == "place":
             self.update(placement={"tags": [_ANYWHERE]})
             self.actions.append(Action(do=Verb.SETTLE, subject=name))
-        elif follows == "evacuate":
+        else:
             self.ask(f"CONSUMER.PEER.EVACUATE.{name}.C", {"peer": server})
