@@ -54,7 +54,9 @@ class MonitorListener:
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._writers.add(writer)
-            await monitor_http.serve_connection(monitor.handle_monitoring_request, reader, writer, mount)
+            await monitor_http.serve_connection(
+                monitor.handle_monitoring_request, reader, writer, mount, monitor.wait_until_ready
+            )
             self._writers.discard(writer)
 
         context = None

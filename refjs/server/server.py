@@ -587,7 +587,7 @@ class Server:
         from refjs.server.monitor_listener import MonitorListener
 
         self._monitor = MonitorListener(self._config)
-        monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
+        monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path, node.wait_for_removals)
         await self._monitor.start_listening(
             monitor, self.log, sockets, None if self._harness is None else self._harness.mount
         )

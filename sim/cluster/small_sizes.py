@@ -49,6 +49,7 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     },
     "refjs.core.engine.engine": {"_FREED_PER_TURN": 3},
     "refjs.core.jetstream.streams.incremental": {"PART": 3, "_DENSE_PART": 2, "FEW": 5},
+    "refjs.core.jetstream.streams.held_publishes": {"_HELD_MAX": 4},
     "refjs.core.stream.search": {"_MANY": 4, "_NEAR": 1},
     "refjs.core.stream.counter": {"_DIGITS_AT_ONCE": 4},
     "refjs.core.storage.log": {"_LONG": 300},

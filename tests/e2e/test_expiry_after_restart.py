@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import json
+import re
 import time
 from contextlib import closing
+from urllib.request import urlopen
 
 import pytest
 
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
+from refjs.testing.cluster import free_ports
 from tests.e2e.conftest import KINDS
 from tests.e2e.reload.test_reload import Kind
 from tests.support.session import Session
@@ -21,8 +25,9 @@ _MAX_AGE_SECONDS = 5
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_first_reads_after_a_restart_find_no_expired_message(kind: Kind) -> None:
-    """A get, a direct get, a pull and the stream's info all show an empty stream, although it took many steps."""
-    with kind() as server:
+    """Every kind of read, and ``/jsz``, shows an empty stream, although it took many steps."""
+    (http_port,) = free_ports(1)
+    with kind("-m", str(http_port)) as server:
         with closing(Session(server.port)) as client:
             config = {"name": "S", "allow_direct": True}
             assert "error" not in client.json("$JS.API.STREAM.CREATE.S", config, 30)
@@ -40,9 +45,14 @@ def test_first_reads_after_a_restart_find_no_expired_message(kind: Kind) -> None
             b"DIRECT.GET.S": last,
             b"CONSUMER.MSG.NEXT.S.C": b'{"batch":1,"no_wait":true}',
             b"STREAM.INFO.S": b"",
+            b"STREAM.LIST": b"",
+            b"INFO": b"",
         }
         with closing(Session(server.port, inbox=b"R")) as client:
             client.write(b"".join(wire.pub(b"$JS.API." + subject, body, b"R.1") for subject, body in reads.items()))
+            with urlopen(f"http://127.0.0.1:{http_port}/jsz", timeout=30) as page:
+                assert json.load(page)["messages"] == 0
             responses = [each.body for each in client.take(len(reads), 30)]
 
-    assert sorted(b"404" in each or b'"messages":0,' in each for each in responses) == [True] * len(reads), responses
+    empty = rb'NATS/1.0 404|"code":404|"messages":0,|"storage":0,'
+    assert [bool(re.search(empty, each)) for each in responses] == [True] * len(reads), responses

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
+from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.cluster.events import PeerLost
-from refjs.core.jetstream.read_gate import ReadGate
+from refjs.core.engine.read_gate import ReadGate
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from refjs.core.wire import headers
 from sim import SCENARIOS, Plan, run
@@ -23,23 +24,31 @@ from tests.support.cluster_net import Client, ClusterNet
 _COUNT: Final = 40
 _ROLLUP: Final = headers.build(b"", [(b"Nats-Rollup", b"sub")])
 _INTEREST: Final = {"retention": "interest", "allow_rollup_hdrs": True}
+_IF_ABSENT: Final = headers.build(b"", [(b"Nats-Expected-Last-Subject-Sequence", b"0")])
+_INCREMENT: Final = headers.build(b"", [(b"Nats-Incr", b"+1")])
 
 
 class _Scene:
     """An R3 stream with messages on ``s.a``, and two pull consumers: ``A`` for ``s.a``, and ``B`` for ``s.b``."""
 
-    def __init__(self, seed: int, **config: object) -> None:
-        self.net = ClusterNet(seed=seed, in_parts=True, haste=8)
+    def __init__(self, seed: int, max_storage: int = -1, **config: object) -> None:
+        owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
+        security = SecurityConfig((owner, AccountConfig("SYS", users=(UserConfig("s", "s"),))), system_account="SYS")
+        self.net = ClusterNet(seed=seed, in_parts=True, haste=8, security=security)
         self.net.elect()
         self.config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "allow_direct": True, **config}
-        client = self.net.connect("n1")
+        client = self.net.connect("n1", "a")
         assert "config" in client.api("STREAM.CREATE.S", self.config)
         self.leader = self.net.elect("/S-")
-        self.client: Client = self.net.connect(self.net.followers("/S-")[0])
+        self.client: Client = self.net.connect(self.net.followers("/S-")[0], "a")
+        self.system: Client = self.net.connect(self.client.server, "s")
         self.set_consumer("A", "s.a")
         self.set_consumer("B", "s.b")
         for number in range(_COUNT):
-            assert self.client.store("s.a", b"%d" % number)["seq"]
+            if "allow_msg_counter" in config:
+                self.client.request("s.a", b"", _INCREMENT)
+            else:
+                assert self.client.store("s.a", b"%d" % number)["seq"]
 
     def set_consumer(self, name: str, subject: str) -> None:
         body = {
@@ -100,19 +109,28 @@ def _delete_consumer(seed: int) -> tuple[_Scene, int]:
 
 def _expire(seed: int) -> tuple[_Scene, int]:
     scene = _Scene(seed, max_age=2 * SECOND)
-    store = scene.net.stored(scene.leader, "S")
+    store = scene.net.stored(scene.leader, "S", "A")
     assert store is not None
     scene.net.run_until(lambda: len(store) < _COUNT - 1, 5 * SECOND)
     return scene, 0
 
 
-def _expire_without_leader(seed: int) -> tuple[_Scene, int]:
-    scene = _Scene(seed, max_age=400 * MILLISECOND)
+def _expire_without_leader(seed: int, max_storage: int = -1, **config: object) -> tuple[_Scene, int]:
+    scene = _Scene(seed, max_storage, max_age=400 * MILLISECOND, **config)
     scene.replace_leader()
     return scene, 0
 
 
 _REMOVALS: Final = (_purge, _lower_limit, _delete_consumer, _expire, _expire_without_leader)
+_COUNTS: Final[dict[str, Callable[[_Scene], bytes]]] = {
+    "list": lambda scene: scene.ask("STREAM.LIST"),
+    "account info": lambda scene: scene.ask("INFO"),
+    "repeated create": lambda scene: scene.ask("STREAM.CREATE.S", scene.config),
+    "server page": lambda scene: scene.system.ask("$SYS.REQ.SERVER.PING.JSZ"),
+    "account page": lambda scene: scene.system.ask("$SYS.REQ.ACCOUNT.A.JSZ"),
+    "condition": lambda scene: scene.client.ask("s.a", b"", _IF_ABSENT.replace(b": 0", b": 99")),
+}
+"""The requests that see how many messages are stored. Each function returns the inbox."""
 
 
 @pytest.fixture
@@ -152,11 +170,44 @@ def test_judge_notices_a_server_whose_readers_do_not_wait(
 
 
 @pytest.mark.req("STR-LIM-015")
+@pytest.mark.parametrize("begin", _REMOVALS)
+def test_counts_during_a_removal_wait_for_its_last_step(
+    begin: Callable[[int], tuple[_Scene, int]], judge: SteppedRemovals
+) -> None:
+    """The judge sees no such count, and every request gets a response that lacks no stream."""
+    scene, left = begin(1)
+    inboxes = []
+    for _ in range(3):
+        inboxes += [(name, ask(scene)) for name, ask in _COUNTS.items()]
+        scene.net.run(2 * MILLISECOND)
+
+    assert scene.count_messages() == left
+    assert judge.steps > 3
+    for name, inbox in inboxes:
+        answer = (scene.system if name.endswith("page") else scene.client).answer(inbox)
+        assert answer is not None, name
+        assert b'"missing"' not in answer.payload
+
+
+@pytest.mark.parametrize("count", _COUNTS)
+@pytest.mark.usefixtures("judge")
+def test_judge_notices_a_server_whose_counts_do_not_wait(count: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each kind of request fails the judge if the gate stays open."""
+    monkeypatch.setattr(ReadGate, "close", lambda *_: None)
+    scene, _ = _purge(1)
+    scene.net.run(3 * MILLISECOND)
+    _COUNTS[count](scene)
+
+    with pytest.raises(AssertionError, match="was read during its removal"):
+        scene.net.run(SECOND)
+
+
+@pytest.mark.req("STR-LIM-015")
 @pytest.mark.usefixtures("judge")
 def test_new_leader_finishes_a_lowered_limit_before_it_serves_reads() -> None:
     """The old leader fails after the first steps, and no read sees the half-trimmed stream."""
     scene, _ = _lower_limit(2)
-    store = scene.net.stored(scene.client.server, "S")
+    store = scene.net.stored(scene.client.server, "S", "A")
     assert store is not None
     scene.net.run_until(lambda: len(store) < _COUNT, SECOND)
     scene.replace_leader()
@@ -166,16 +217,91 @@ def test_new_leader_finishes_a_lowered_limit_before_it_serves_reads() -> None:
 
 
 @pytest.mark.req("STR-LIM-015")
+@pytest.mark.parametrize(
+    ("config", "block", "body"),
+    [
+        ({}, _IF_ABSENT, b"new"),
+        ({"discard": "new", "max_bytes": 2000}, b"", bytes(1800)),
+        ({"max_storage": 6000}, b"", bytes(1800)),
+        ({"allow_msg_counter": True}, _INCREMENT, b""),
+    ],
+    ids=["condition", "max_bytes", "account", "counter"],
+)
 @pytest.mark.usefixtures("judge")
-def test_conditional_publish_does_not_find_an_expired_message() -> None:
-    """A key can be created again while its expired value is still waiting to be removed."""
-    scene, _ = _expire_without_leader(3)
-    block = headers.build(b"", [(b"Nats-Expected-Last-Subject-Sequence", b"0")])
+def test_publish_does_not_meet_an_expired_message(config: dict[str, Any], block: bytes, body: bytes) -> None:
+    """The message is stored as in an empty stream, although the expired ones are still waiting to be removed."""
+    scene, _ = _expire_without_leader(3, **config)
     scene.net.run(2 * MILLISECOND)
-    answer = scene.client.request("s.a", b"new", block)
+    answer = scene.client.request("s.a", body, block)
 
     assert answer is not None
-    assert json.loads(answer.payload) == {"stream": "S", "seq": _COUNT + 1}
+    assert {"val": "1"} | json.loads(answer.payload) == {"stream": "S", "seq": _COUNT + 1, "val": "1"}
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.parametrize(("blocks", "waits"), [([b""] * 3, False), ([_IF_ABSENT, b"", b""], True)])
+@pytest.mark.usefixtures("judge")
+def test_plain_publishes_wait_only_behind_one_that_must_wait(blocks: list[bytes], *, waits: bool) -> None:
+    """The messages keep their order in both cases."""
+    scene, _ = _purge(1)
+    store = scene.net.stored(scene.leader, "S", "A")
+    assert store is not None
+    scene.net.run_until(lambda: len(store) < _COUNT, SECOND)
+    inboxes = [scene.client.ask("s.b", b"", block) for block in blocks]
+    assert scene.net.run_until(lambda: all(map(scene.client.answer, inboxes)), SECOND)
+
+    answers = [json.loads(each.payload) for each in map(scene.client.answer, inboxes) if each is not None]
+    assert [each["seq"] - _COUNT for each in answers] == [1, 2, 3]
+    assert (len(store) == 4) is waits
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.parametrize("begin", _REMOVALS)
+def test_many_waiting_publishes_end_the_steps(
+    begin: Callable[[int], tuple[_Scene, int]], judge: SteppedRemovals
+) -> None:
+    """The last entry removes the rest, so that the server holds few messages in memory and drops none."""
+    scene, _ = begin(1)
+    scene.net.run(3 * MILLISECOND)
+    inboxes = [scene.client.ask(f"s.new{number}", b"", _IF_ABSENT) for number in range(8)]
+    assert scene.net.run_until(lambda: all(map(scene.client.answer, inboxes)), SECOND)
+
+    answers = [json.loads(each.payload) for each in map(scene.client.answer, inboxes) if each is not None]
+    assert [each["seq"] - _COUNT for each in answers] == [*range(1, 9)]
+    assert 0 < judge.steps < 6
+
+
+@pytest.mark.req("STR-ROL-005", "STR-LIM-015")
+@pytest.mark.usefixtures("judge")
+def test_publish_directly_after_a_rollup_without_interest_finds_its_subject_empty() -> None:
+    """The second message arrives before the rollup is committed, and so before its purge is proposed."""
+    scene = _Scene(4, allow_rollup_hdrs=True)
+    assert scene.client.api("CONSUMER.DELETE.S.A")["success"]
+    assert "config" in scene.client.api("STREAM.UPDATE.S", {**scene.config, **_INTEREST})
+    scene.client.ask("s.a", b"summary", _ROLLUP)
+    block = headers.build(
+        b"", [(b"Nats-Expected-Last-Subject-Sequence", b"0"), (b"Nats-Expected-Last-Subject-Sequence-Subject", b"s.a")]
+    )
+    answer = scene.client.request("s.b", b"new", block)
+
+    assert answer is not None
+    assert json.loads(answer.payload) == {"stream": "S", "seq": _COUNT + 2}
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.usefixtures("judge")
+def test_schedule_does_not_copy_a_message_that_is_being_purged() -> None:
+    """The schedule is due between two steps. It then finds no message on its source, and uses its own body."""
+    scene = _Scene(1, allow_msg_schedules=True)
+    fields = (b"", b"@at 2000-01-01T00:00:00Z"), (b"-Target", b"s.b"), (b"-Source", b"s.a")
+    scene.client.request("s.due", b"own", headers.build(b"", [(b"Nats-Schedule" + a, b) for a, b in fields]))
+    scene.net.run(244 * MILLISECOND)
+    scene.ask("STREAM.PURGE.S", {"filter": "s.a"})
+    scene.net.run(SECOND)
+
+    answer = scene.client.request("$JS.API.DIRECT.GET.S.s.b")
+    assert answer is not None
+    assert answer.payload == b"own"
 
 
 @pytest.mark.req("STR-ROL-005", "STR-LIM-015")
@@ -186,7 +312,7 @@ def test_new_leader_completes_an_acknowledged_rollup() -> None:
     assert scene.client.api("CONSUMER.DELETE.S.A")["success"]
     assert "config" in scene.client.api("STREAM.UPDATE.S", {**scene.config, **_INTEREST})
     scene.client.ask("s.a", b"summary", _ROLLUP)
-    store = scene.net.stored(scene.leader, "S")
+    store = scene.net.stored(scene.leader, "S", "A")
     assert store is not None
     scene.net.loses = lambda source, _target, _message: source == scene.leader and store.last_seq > _COUNT
     scene.net.run_until(lambda: store.last_seq > _COUNT, SECOND)
@@ -194,6 +320,44 @@ def test_new_leader_completes_an_acknowledged_rollup() -> None:
     scene.replace_leader()
 
     assert scene.count_messages() == 0
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.usefixtures("judge")
+def test_random_requests_during_overlapping_removals_are_all_answered(seed: int) -> None:
+    """The judge sees no read of a removed message, the publishes keep their order, and no gate stays closed."""
+    rng = Random(seed)
+    choices: list[dict[str, Any]] = [
+        {"max_age": 350 * MILLISECOND},
+        {"discard": "new", "max_msgs": _COUNT + 5},
+        {"retention": "interest"},
+    ]
+    config = {name: value for each in choices if rng.random() < 0.5 for name, value in each.items()}
+    scene = _Scene(seed, rng.choice((-1, 7000)), allow_rollup_hdrs=True, **config)
+    publishes, others = [], []
+    removals = [
+        ("STREAM.PURGE.S", rng.choice(({"keep": 2}, {"filter": "s.a"}, {"seq": _COUNT - 5}))),
+        ("STREAM.UPDATE.S", scene.config | {rng.choice(("max_msgs", "max_msgs_per_subject")): 3}),
+        ("CONSUMER.DELETE.S.A", None),
+    ]
+    for _ in range(60):
+        kind, count = rng.random(), rng.choice([name for name in _COUNTS if name != "repeated create"])
+        if kind < 0.08:
+            others.append(scene.ask(*rng.choice(removals)))
+        elif kind < 0.6:
+            block = rng.choice((b"", b"", b"", _IF_ABSENT, _ROLLUP))
+            publishes.append(scene.client.ask(rng.choice(("s.a", "s.b", "s.c")), b"", block))
+        else:
+            others.append(_COUNTS[count](scene))
+        scene.net.run(rng.choice((0, 0, 1, 2, 20)) * MILLISECOND // 2)
+    scene.net.run(SECOND)
+
+    assert all(scene.client.answer(each) or scene.system.answer(each) for each in publishes + others)
+    acks = [json.loads(each.payload) for each in map(scene.client.answer, publishes) if each is not None]
+    stored = [each["seq"] for each in acks if "error" not in each]
+    assert stored == sorted(stored)
+    assert [node.broker.engine.gates.closed for node in scene.net.nodes.values()] == [[]] * 3
 
 
 def test_small_scenarios_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:

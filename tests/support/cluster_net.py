@@ -339,11 +339,11 @@ class ClusterNet(VirtualCluster):
         assert page is not None
         return page.status, json.loads(page.text).get("error", "")
 
-    def stored(self, name: str, stream: str) -> MessageStore | None:
-        """Return the messages of a server's replica of a stream in the default account, or None if it has none."""
+    def stored(self, name: str, stream: str, account: str = "$G") -> MessageStore | None:
+        """Return the messages of a server's replica of a stream, or None if it has none."""
         jetstream = self.nodes[name].broker.jetstream
         assert jetstream is not None
-        host = jetstream.streams["$G"].hosts.get(stream)
+        host = jetstream.streams[account].hosts.get(stream)
         return None if host is None else host.replica.stream.store
 
 

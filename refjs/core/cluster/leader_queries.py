@@ -22,8 +22,12 @@ A stream whose leader does not respond in time is omitted from the query's resul
 _FIRST_RETRY: Final[Nanos] = 20 * MILLISECOND
 """The delay before a query is repeated for streams that had no leader. The delay doubles with each attempt."""
 
-Known: TypeAlias = Callable[[str, str], list[tuple[str, bytes]]]
-"""A function that answers a query about an account, with one response for each stream that this server leads."""
+Responses: TypeAlias = list[tuple[str, bytes]]
+Known: TypeAlias = Callable[[str, str, Callable[[Responses], None]], Responses]
+"""A function that answers a query about an account, with one response for each stream that this server leads.
+
+A stream that cannot respond yet passes its response to the callback later.
+"""
 
 
 @final
@@ -96,8 +100,8 @@ class LeaderQueries:
 
     def _send_or_finish_query(self, number: int, now: Nanos) -> None:
         question = self._open[number]
-        query = question.query
-        if now >= question.deadline or question.record_responses(self._known(query.account, query.about)):
+        query, record = question.query, partial(self._record_late_responses, number)
+        if now >= question.deadline or question.record_responses(self._known(query.account, query.about, record)):
             self._finish_query(number)
             return
         self._on_reply += [SendPeer(other, query) for other in self._roster.others]
@@ -107,8 +111,8 @@ class LeaderQueries:
     def receive(self, message: LeaderQuery | LeaderReply, now: Nanos) -> None:
         """Respond to another server's query, or record a response to one of this server's queries."""
         if isinstance(message, LeaderQuery):
-            known = self._known(message.account, message.about)
-            self._on_reply.append(SendPeer(message.sender, LeaderReply(self._roster.me, message.number, known)))
+            reply = partial(self._send_reply, message)
+            reply(self._known(message.account, message.about, reply))
             return
         question = self._open.get(message.number)
         if question is None:
@@ -120,6 +124,13 @@ class LeaderQueries:
             if not question.silent:  # All servers have replied, so the remaining streams are between two leaders.
                 self._timers.set(question.timer, min(now + question.retry_delay, question.deadline))
                 question.retry_delay *= 2
+
+    def _send_reply(self, query: LeaderQuery, known: Responses) -> None:
+        self._on_reply.append(SendPeer(query.sender, LeaderReply(self._roster.me, query.number, known)))
+
+    def _record_late_responses(self, number: int, known: Responses) -> None:
+        if number in self._open and self._open[number].record_responses(known):
+            self._finish_query(number)
 
     def _finish_query(self, number: int) -> None:
         question = self._open.pop(number)

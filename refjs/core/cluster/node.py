@@ -6,7 +6,7 @@ A clustered server runs the same broker as a standalone server. In a cluster, th
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, assert_never, final
 
@@ -34,7 +34,7 @@ from refjs.core.cluster.group import Group
 from refjs.core.cluster.group_compaction import GroupCompaction
 from refjs.core.cluster.handover import Handovers
 from refjs.core.cluster.interest import ClusterInterest, Key
-from refjs.core.cluster.leader_queries import LeaderQueries
+from refjs.core.cluster.leader_queries import LeaderQueries, Responses
 from refjs.core.cluster.logs import META, ClusterLogs
 from refjs.core.cluster.membership_change import MembershipProgress, Stage, reshape
 from refjs.core.cluster.messages import (
@@ -113,8 +113,7 @@ class Node:
         process: ProcessInfo | None = None,
         keys: Keyring | None = None,
     ) -> None:
-        rng = Rng(seed)
-        self.cluster = cluster
+        self.cluster, rng = cluster, Rng(seed)
         others = [server for server in cluster.servers if server != cluster.me]
         self._outgoing: list[SendPeer] = []
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
@@ -619,9 +618,10 @@ class Node:
             return ""
         return next((route.server_id for route in source.process.routes() if route.name == server), server)
 
-    def _answer_leader_query(self, account: str, about: str) -> list[tuple[str, bytes]]:
+    def _answer_leader_query(self, account: str, about: str, send_later: Callable[[Responses], None]) -> Responses:
         """Answer another server's query with one response for each stream of ``account`` that this server leads."""
-        return [] if self.broker.jetstream is None else self.broker.jetstream.answer_meta_leader_query(account, about)
+        jetstream = self.broker.jetstream
+        return [] if jetstream is None else jetstream.answer_meta_leader_query(account, about, send_later)
 
     def _try_admit_leader_query(self, waiting: int) -> bool:
         """Return whether a client request may query the stream leaders while ``waiting`` queries are pending."""
@@ -651,6 +651,10 @@ class Node:
         """Whether this server is, or has been, a member of a JetStream cluster."""
         meta = self._logs.groups.get(META)
         return meta is not None and meta.raft.last_index > 0
+
+    def run_after_removals(self, read: Callable[[], None]) -> None:
+        """Call ``read`` as soon as no stream is removing messages in steps (STR-LIM-015)."""
+        self.broker.run_after_removals(read)
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return the HTTP response for a monitoring page, or None if the page does not exist (EVT-MON-001)."""

@@ -18,6 +18,7 @@ from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CheckPassword
 from refjs.core.engine.logs import Logs
 from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.read_gate import ReadGates
 from refjs.core.engine.router import Router
 from refjs.core.engine.secrets import Secrets
 from refjs.core.engine.timers import Timer, Timers
@@ -78,7 +79,7 @@ class Hooks:
 class Engine:
     """The components that all services of a broker share. ``now`` is the time of the event being handled."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - one argument per shared dependency
+    def __init__(  # noqa: PLR0913, PLR0915, PLR0917 - one argument and one statement per shared component
         self,
         hooks: Hooks,
         options: BrokerOptions,
@@ -102,6 +103,7 @@ class Engine:
         self.secrets = Secrets(crypto, rng)
         self.now = now
         self.timers = Timers()
+        self.gates = ReadGates(self.timers, self.time)
         self.backlog = Backlog(
             self.timers, self._resume_backlog, self._log_loop_message_drop, incremental=self.incremental
         )

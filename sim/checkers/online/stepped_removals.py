@@ -1,7 +1,9 @@
 """Asserts that no client reads a message that an unfinished purge, expiry or limit is about to remove (STR-LIM-015).
 
 The judge knows nothing of how the server makes readers wait. It watches what each stream's leader proposes, applies and
-sends. It wraps methods of the core, so it needs the uncompiled core, as the small sizes do.
+sends. A report of a stream's size reads all of its messages, and so does a publish whose outcome depends on them.
+
+The judge wraps methods of the core, so it needs the uncompiled core, as the small sizes do.
 """
 
 from __future__ import annotations
@@ -11,13 +13,27 @@ from contextlib import ExitStack, contextmanager
 from typing import Final, final
 from weakref import WeakKeyDictionary
 
-from refjs.core.jetstream.api import stream_api
+from refjs.core.broker.monitoring import jsz
+from refjs.core.broker.monitoring.assets import LocalStream
+from refjs.core.errors import table
+from refjs.core.jetstream.api import leader_info, stream_api
+from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams.direct_get import DirectGet
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica.entries import Adopt, DeleteConsumer, ReleaseForConsumer, RemoveUnneeded
-from refjs.core.replica.outcomes import BatchStored, list_rollup_purges
-from refjs.core.stream.entries import Expire, Purge, PurgeRange, Skipped, TrimPerSubject, TrimRange
+from refjs.core.replica.entries import Adopt, DeleteConsumer, PublishBatch, ReleaseForConsumer, RemoveUnneeded
+from refjs.core.replica.outcomes import BatchStored, PublishOutcomes, list_rollup_purges
+from refjs.core.stream.entries import (
+    Expire,
+    Fire,
+    Publish,
+    Purge,
+    PurgeRange,
+    Refused,
+    Skipped,
+    TrimPerSubject,
+    TrimRange,
+)
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Nanos, Seq
@@ -30,6 +46,8 @@ _LAST_ENTRY: Final[dict[type, type]] = {
     ReleaseForConsumer: DeleteConsumer,
 }
 """For each kind of step, the entry that ends its removal."""
+_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
+_WITHOUT_ROOM: Final = (table.ACCOUNT_RESOURCES_EXCEEDED, table.INSUFFICIENT_RESOURCES)
 
 
 @final
@@ -75,7 +93,13 @@ class SteppedRemovals:
         term, store = self._terms.get(host), host.replica.stream.store
         if term is None:
             return
+        if _depends_on_stored_messages(host, entry, outcome):
+            self.on_count(host)
         kind = _LAST_ENTRY.get(type(entry), type(entry))
+        if isinstance(entry, RemoveUnneeded) and host.replica.revision >= host.assignment.revision:
+            kind = RemoveUnneeded  # These steps follow the deletion of a consumer, and have no last entry.
+        elif isinstance(entry, DeleteConsumer):
+            term.removals.pop(RemoveUnneeded, None)
         for last, (_, read) in term.removals.items():
             gone = [seq for seq in read if seq not in store]
             assert not gone or last is not kind, f"{host.name}: message {gone[0]} was read during its removal"
@@ -109,6 +133,37 @@ class SteppedRemovals:
             if message.seq <= began and message.seq in store:
                 read.append(message.seq)
 
+    def on_count(self, host: StreamHost) -> None:
+        """Treat all of a stream's messages as read. A follower may lag anyway, so only a leader is judged."""
+        term, config, store = self._terms.get(host), host.replica.stream.config, host.replica.stream.store
+        if term is None or not host.leading or store.first_ts is None:
+            return
+        self.examined += 1
+        checked, last_seq = term.checked
+        if config.max_age and not config.allow_msg_ttl and store.first_seq <= last_seq:
+            assert store.first_ts + config.max_age > checked, (
+                f"{host.name}: message {store.first_seq} was read after it expired"
+            )
+        for began, read in term.removals.values():
+            read[:] = [seq for seq in range(store.first_seq, began + 1) if seq in store]
+
+    def on_refusal(self, host: StreamHost, _reply: object, error: object) -> None:
+        """Take a refusal for lack of storage as a count of the stream's messages."""
+        if error in _WITHOUT_ROOM:
+            self.on_count(host)
+
+
+def _depends_on_stored_messages(host: StreamHost, entry: object, outcome: object) -> bool:
+    """Return whether an entry has looked up a subject's last message, has fired a schedule or has met a limit."""
+    messages = [entry] if isinstance(entry, Publish) else entry.messages if isinstance(entry, PublishBatch) else []
+    is_counter = host.replica.stream.config.allow_msg_counter
+    outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+    return (
+        isinstance(entry, Fire)
+        or any(is_counter or _ON_SUBJECT in each.body[: each.header_size] for each in messages)
+        or any(isinstance(each, Refused) and each.error.code == table.STREAM_STORE_FAILED.code for each in outcomes)
+    )
+
 
 @contextmanager
 def _call_first(owner: object, name: str, watch: Callable[..., object]) -> Iterator[None]:
@@ -140,6 +195,18 @@ def judge_stepped_removals() -> Iterator[SteppedRemovals]:
     def on_delivery(consumer: ConsumerHost, message: StoredMessage, *_rest: object) -> None:
         judge.on_read(consumer.group.replica.stream.store, message)
 
+    def on_leader_query(host: StreamHost, about: str) -> None:
+        if about == leader_info.USAGE:
+            judge.on_count(host)
+
+    def on_account_page(_source: object, streams: AccountStreams, _options: object) -> None:
+        for host in streams.hosts.values():
+            judge.on_count(host)
+
+    def on_totals(_members: object, streams: list[LocalStream]) -> None:
+        for each in streams:
+            judge.on_count(each.host)
+
     with ExitStack() as stack:
         stack.enter_context(_call_first(StreamHost, "_start_serving", judge.on_lead))
         stack.enter_context(_call_first(StreamHost, "propose", judge.on_propose))
@@ -147,4 +214,9 @@ def judge_stepped_removals() -> Iterator[SteppedRemovals]:
         stack.enter_context(_call_first(stream_api, "select", on_get))
         stack.enter_context(_call_first(DirectGet, "_send_message", on_direct_get))
         stack.enter_context(_call_first(ConsumerHost, "_send_message", on_delivery))
+        stack.enter_context(_call_first(StreamHost, "info", judge.on_count))
+        stack.enter_context(_call_first(StreamHost, "_refuse_publish", judge.on_refusal))
+        stack.enter_context(_call_first(leader_info, "answer_meta_query_for_stream", on_leader_query))
+        stack.enter_context(_call_first(jsz, "_account_json", on_account_page))
+        stack.enter_context(_call_first(jsz, "_add_stream_totals", on_totals))
         yield judge

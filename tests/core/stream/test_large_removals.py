@@ -143,7 +143,7 @@ def test_deleting_an_interest_consumer_releases_messages_incrementally(*, is_las
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.CONSUMER.DELETE.S.C", b"", b"later"))
     seen: list[object] = []
     while not (answers := received(client)):
-        seen.append(ask(client, "STREAM.LIST")["streams"])
+        seen.append(ask(client, "STREAM.NAMES")["streams"])
         server.advance(1)
     assert json.loads(answers[0].payload)["success"]
     assert (len(seen) > _MANY // FEW) != is_last

@@ -169,7 +169,6 @@ class SystemRequests(AccountWatcher):
 
         No response is sent for an account statistics page that lists no accounts.
         """
-        from refjs.core.broker.monitoring.page_options import BadOptionError
         from refjs.core.broker.monitoring.request_options import REQUESTS, RequestOptions, parse_request_body
 
         record = parse_request_body(body, REQUESTS[kind])
@@ -178,8 +177,14 @@ class SystemRequests(AccountWatcher):
             return
         if not RequestOptions(record).matches_server(self._source):
             return
-        if kind == "JSZ" and record.get_bool("leader_only") and not self._is_meta_leader():
-            return
+        if kind != "JSZ":
+            self._send_page(account, reply, kind, record, page)
+        elif self._is_meta_leader() or not record.get_bool("leader_only"):
+            self._engine.gates.run_when_open(lambda: self._send_page(account, reply, kind, record, page))  # STR-LIM-015
+
+    def _send_page(self, account: Account, reply: Subject, kind: str, record: Record, page: Answer) -> None:
+        from refjs.core.broker.monitoring.page_options import BadOptionError
+
         try:
             text = page(record)
         except BadOptionError as error:

@@ -586,7 +586,9 @@ class JetStream(AccountWatcher):
             {kind: sum(each.total_for_storage_type(kind) for each in hosted) for kind in StorageKind}
         )
 
-    def answer_meta_leader_query(self, account: str, about: str) -> list[tuple[str, bytes]]:
+    def answer_meta_leader_query(
+        self, account: str, about: str, send_later: Callable[[list[tuple[str, bytes]]], None]
+    ) -> list[tuple[str, bytes]]:
         """Answer the metadata leader's query ``about`` for ``account``'s streams that have no other leader."""
         streams = self.streams.get(account)
         hosts, view = [] if streams is None else streams.hosts.values(), self._engine.cluster_view
@@ -597,7 +599,7 @@ class JetStream(AccountWatcher):
         ]
         from refjs.core.jetstream.api import leader_info
 
-        return [(host.name, leader_info.answer_meta_query_for_stream(host, about)) for host in led]
+        return leader_info.answer_meta_query(led, about, send_later)
 
     def local_replica_for_group(self, group: str) -> StreamHost | None:
         """Return the local replica for a Raft group name, or None if this server does not serve the group's stream."""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, final
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias, final
 
 from refjs.core.api_json import answers
 from refjs.core.consumer.config import exceeds_consumer_limits, replica_count
@@ -47,6 +49,29 @@ class AccountUsage:
         """The replica count of each consumer that has fewer replicas than the stream."""
 
 
+Answers: TypeAlias = list[tuple[str, bytes]]
+"""The name of each stream that has answered a query, and its answer."""
+
+
+def answer_meta_query(hosts: list[StreamHost], about: str, send_later: Callable[[Answers], None]) -> Answers:
+    """Return the answers of the streams that can answer now.
+
+    A stream that is removing messages in steps passes its answer to ``send_later`` afterwards (STR-LIM-015). That list
+    is empty if this server has stopped leading the stream.
+    """
+
+    def answer_later(host: StreamHost) -> None:
+        send_later([(host.name, answer_meta_query_for_stream(host, about))] if host.leading else [])
+
+    known: Answers = []
+    for host in hosts:
+        if host.gate.end and not about.startswith(_BEYOND):
+            host.gate.run_when_open(partial(answer_later, host))
+        else:
+            known.append((host.name, answer_meta_query_for_stream(host, about)))
+    return known
+
+
 def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
     """Answer the metadata leader's query ``about`` for one stream, or return empty bytes if the query is unknown."""
     if about == ITEM:
@@ -86,14 +111,24 @@ def query_stream_leaders(
 ) -> None:
     """Send a query to the leaders of the named streams, and call ``reported`` with the replies.
 
-    A standalone server answers the query immediately. In a cluster, the query skips any stream whose replicas are all
-    offline.
+    In a cluster, the query skips any stream whose replicas are all offline.
     """
     cluster_view = engine.cluster_view
     if cluster_view.is_standalone:  # A standalone server also reports on streams that it cannot serve.
-        reported(
-            {name: answer_meta_query_for_stream(streams.hosts[name], about) for name in names if name in streams.hosts}
-        )
+        _query_local_streams([streams.hosts[name] for name in names if name in streams.hosts], about, reported)
         return
     there = [name for name in names if not cluster_view.all_offline(streams.assignments[name])]
     cluster_view.ask(streams.account.name, about, there, reported)
+
+
+def _query_local_streams(hosts: list[StreamHost], about: str, reported: ReplyCallback) -> None:
+    late: list[Answers] = []
+
+    def collect(more: Answers) -> None:
+        late.append(more)
+        if len(known) + len(late) == len(hosts):
+            reported(dict(known + [answer for each in late for answer in each]))
+
+    known = answer_meta_query(hosts, about, collect)
+    if len(known) == len(hosts):
+        reported(dict(known))

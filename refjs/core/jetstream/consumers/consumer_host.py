@@ -25,6 +25,7 @@ from refjs.core.consumer.entries import (
     Skip,
 )
 from refjs.core.engine.engine import Engine, Worker
+from refjs.core.engine.read_gate import ReadGate
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
 from refjs.core.jetstream.consumers import acks
@@ -49,7 +50,6 @@ from refjs.core.jetstream.consumers.reply_subjects import (
     v1_prefix,
     v2_prefix,
 )
-from refjs.core.jetstream.read_gate import ReadGate
 from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica

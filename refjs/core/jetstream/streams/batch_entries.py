@@ -11,8 +11,10 @@ from typing import final
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.fast_batches import Propose
-from refjs.core.replica.entries import PublishBatch
+from refjs.core.replica.entries import GroupEntry, PublishBatch
+from refjs.core.replica.locations import publish_batch_boundaries
 from refjs.core.replica.outcomes import BatchStored, GroupOutcome
+from refjs.core.storage.log import Log
 from refjs.core.stream.batch_validation import (
     check_counters,
     check_headers_against_config,
@@ -20,10 +22,20 @@ from refjs.core.stream.batch_validation import (
     fast_batch_rejection,
 )
 from refjs.core.stream.entries import Duplicate, Publish, Refused, with_timestamp
+from refjs.core.stream.store import stored_size
 from refjs.core.stream.stream import Stream
+from refjs.core.types.config import StorageKind
 from refjs.core.types.json_text import quote
 from refjs.core.types.rules_level import ORIGINAL_RULES, RulesLevel
 from refjs.core.types.units import Nanos, Seq, Subject
+
+
+def choose_entry_ends(log: Log[GroupEntry], messages: list[Publish]) -> list[int]:
+    """Split consecutive plain messages into log entries, and return the end position of each entry."""
+    size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
+    if not log.can_accept_all_publishes(len(messages), size):
+        return list(range(1, len(messages) + 1))
+    return publish_batch_boundaries(messages) if log.must_keep_entries_small() else [len(messages)]
 
 
 def make_batch_entry(

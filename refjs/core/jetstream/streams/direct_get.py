@@ -11,9 +11,9 @@ from refjs.core.account.account import Account
 from refjs.core.account.subscription import Receiver, Subscription
 from refjs.core.api_json.delivery_requests import DirectGetRequest, decode_direct_get, decode_direct_get_by_subject
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.read_gate import ReadGate
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
-from refjs.core.jetstream.read_gate import ReadGate
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.search import count_messages_for_get, first_seq_since_time, next_message_for_get, select
 from refjs.core.stream.stream import Stream

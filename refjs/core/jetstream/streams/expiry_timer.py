@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from refjs.core.engine.read_gate import EXPIRY
 from refjs.core.engine.timers import Timer
-from refjs.core.jetstream.read_gate import EXPIRY
 from refjs.core.jetstream.streams.expiring_entries import make_expire_entry
 from refjs.core.jetstream.streams.incremental import SweptStream, next_expire_timestamp
 from refjs.core.stream.search import first_seq_since_time
@@ -79,22 +79,20 @@ class ExpiryTimer:
             self._unfinished = 0
             self._host.gate.open(EXPIRY)
 
-    def finish_at_once(self) -> None:
-        """Propose the rest of an unfinished expiry check as one log entry."""
-        if self._unfinished:
-            self._propose_expire_entry(self._unfinished)
-
     def _hold_readers(self, now: Nanos, end: Seq) -> None:
         self._unfinished = now
         self._host.gate.close(EXPIRY, end)
 
     def _propose_expiry(self, now: Nanos) -> None:
         # A check keeps its time during all steps. Otherwise, a fast publisher could keep it from ever finishing.
-        until = next_expire_timestamp(self._host, self._unfinished or now)
+        host, until = self._host, self._unfinished or now
+        # While a reader waits for all gates, the checks of busy streams must not take turns to keep one closed.
+        if not (host.gate.is_urgent if self._unfinished else host.engine.gates.waiting):
+            until = next_expire_timestamp(host, until)
         if not self._unfinished:
             self._checked_at = now
             if until < now:
-                store, config = self._host.replica.stream.store, self._host.replica.stream.config
+                store, config = host.replica.stream.store, host.replica.stream.config
                 is_anywhere = config.allow_msg_ttl
                 end = store.last_seq + 1 if is_anywhere else first_seq_since_time(store, now - config.max_age + 1)
                 self._hold_readers(now, end)

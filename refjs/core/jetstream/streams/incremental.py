@@ -30,9 +30,9 @@ from typing import Final, assert_never, final
 
 from refjs.core.consumer.consumer import patterns_of
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.read_gate import PURGE, UPDATE
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.consumers.acks import Answer
-from refjs.core.jetstream.read_gate import PURGE, UPDATE
 from refjs.core.jetstream.streams.group_restore import RestoringGroup
 from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.core.replica.outcomes import GroupOutcome
@@ -82,7 +82,8 @@ class Sweep:
     The ``make`` callback returns the log entry for the sequence range ``[start, end)``. The ``left`` callback returns
     how many more messages may be removed. The ``finish`` callback receives the number of removed messages. The removal
     stops before the sequence ``end``, or at the current end of the stream if ``end`` is 0. Each step closes the
-    stream's gate under the name ``removal``, and the caller opens it after the last entry.
+    stream's gate under the name ``removal``, and the caller opens it after the last entry. That entry removes whatever
+    is left, so the steps end early if the gate is urgent. Clear ``has_last_entry`` if there is no such entry.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class Sweep:
         self._span = 0
         """The number of sequences that the previous removal step covered."""
         self._timer = Timer(self.propose_next_removal)
+        self.has_last_entry = True
 
     def propose_next_removal(self, _now: Nanos) -> None:
         """Propose the next removal step, unless this server no longer leads the stream."""
@@ -116,7 +118,7 @@ class Sweep:
             return
         first, left = store.first_at_or_after(self._next), self._left()
         start = self._end if first is None else first.seq
-        if start >= self._end or left <= 0:
+        if start >= self._end or left <= 0 or (stream.gate.is_urgent and self.has_last_entry):
             self._finish(self._count)
             return
         self._next = min(end_seq_for_count(store, start, min(left, self._part)), self._end)
@@ -225,6 +227,7 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
         answer(outcome)
         store = replica.stream.store
         sweep = Sweep(stream, removal, RemoveUnneeded, lambda: len(store), lambda _: stream.gate.open(removal))
+        sweep.has_last_entry = False
         sweep.propose_next_removal(stream.engine.now)
 
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1

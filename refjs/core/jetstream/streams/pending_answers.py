@@ -11,6 +11,7 @@ from typing import TypeAlias, final
 from refjs.core.account.account import Account
 from refjs.core.api_json import answers
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.read_gate import ReadGate
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.types.records import StreamInfo
 from refjs.core.types.units import Subject
@@ -23,8 +24,9 @@ class PendingAnswers:
     """The deferred responses of one stream; the ``info`` callback supplies the stream info for each response."""
 
     def __init__(
-        self, engine: Engine, account: Account, advisories: Advisories, info: Callable[[], StreamInfo]
+        self, engine: Engine, account: Account, advisories: Advisories, info: Callable[[], StreamInfo], gate: ReadGate
     ) -> None:
+        self._gate = gate
         self._engine = engine
         self._account = account
         self._advisories = advisories
@@ -66,9 +68,14 @@ class PendingAnswers:
     def send_or_discard_queued(self, *, leading: bool) -> None:
         """Send all queued responses and advisories if this replica is the leader, and otherwise discard them."""
         pending_answers, self._pending_answers = self._pending_answers, []
-        if leading:
-            for say in pending_answers:
+        abandoned = self._gate.abandoned
+
+        def say_all() -> None:
+            for say in pending_answers if abandoned == self._gate.abandoned else []:
                 say()
+
+        if leading and pending_answers:
+            self._gate.run_when_open(say_all)  # The responses include the stream's state (STR-LIM-015).
 
     def _send_create_response(self, reply: Subject, *, did_create: bool) -> None:
         self._send_response(

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from typing import final
+from typing import Final, final
 
-from refjs.core.jetstream.read_gate import ROLLUP
+from refjs.core.engine.read_gate import ROLLUP
+from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.incremental import SweptStream
-from refjs.core.replica.entries import GroupEntry
+from refjs.core.replica.entries import GroupEntry, PublishBatch
+from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.storage.log import Log
-from refjs.core.stream.entries import Purge
+from refjs.core.stream.entries import Publish, Purge
+
+_HEADER: Final = b"Nats-Rollup"
 
 
 @final
@@ -18,6 +22,26 @@ class RollupPurges:
     def __init__(self, host: SweptStream) -> None:
         self._host = host
         self._unapplied: list[Purge] = []
+
+    def anticipate(self, index: int, entry: GroupEntry, answers: dict[int, Answer]) -> None:
+        """Close the gate until a proposed entry is applied, if it will need a purge.
+
+        Otherwise, the next publish could get a place in the log between the rollup and its purge.
+        """
+        gate, replica = self._host.gate, self._host.replica
+        messages = [entry] if isinstance(entry, Publish) else entry.messages if isinstance(entry, PublishBatch) else []
+        rollups = [each for each in messages if each.header_size and _HEADER in each.body[: each.header_size]]
+        if all(replica.would_retain_subject(each.subject) for each in rollups):
+            return
+        removal, answer = f"{ROLLUP} {index}", answers.get(index)
+
+        def open_gate(outcome: GroupOutcome) -> None:
+            gate.open(removal)
+            if answer is not None:
+                answer(outcome)
+
+        gate.close(removal, replica.stream.store.last_seq + 1)
+        answers[index] = open_gate
 
     def add(self, purges: list[Purge], log: Log[GroupEntry]) -> None:
         """Record the purges that an applied entry needs. A leader also proposes them, and its caller applies them."""

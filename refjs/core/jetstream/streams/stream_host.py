@@ -13,6 +13,7 @@ from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import apply_entry_and_notify
+from refjs.core.engine.read_gate import UPDATE, ReadGate
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
 from refjs.core.engine.router import Router
 from refjs.core.errors import table
@@ -21,7 +22,6 @@ from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
-from refjs.core.jetstream.read_gate import UPDATE, ReadGate
 from refjs.core.jetstream.streams import atomic_batches
 from refjs.core.jetstream.streams.admission import (
     check_file_message_size,
@@ -31,7 +31,12 @@ from refjs.core.jetstream.streams.admission import (
 )
 from refjs.core.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.core.jetstream.streams.background_work import BackgroundWork
-from refjs.core.jetstream.streams.batch_entries import BatchAcks, make_batch_entry, propose_fast_message
+from refjs.core.jetstream.streams.batch_entries import (
+    BatchAcks,
+    choose_entry_ends,
+    make_batch_entry,
+    propose_fast_message,
+)
 from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
 from refjs.core.jetstream.streams.counter_totals import check_total_readable, remove_total_if_lost
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
@@ -39,6 +44,7 @@ from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
 from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
+from refjs.core.jetstream.streams.held_publishes import HeldPublishes
 from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
@@ -61,7 +67,6 @@ from refjs.core.replica.entries import (
     RemoveUnneeded,
     RestorePart,
 )
-from refjs.core.replica.locations import publish_batch_boundaries
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.outcomes import (
     BatchStored,
@@ -91,8 +96,7 @@ from refjs.core.stream.entries import (
     TrimRange,
 )
 from refjs.core.stream.publish_headers import msg_id_if_only_header
-from refjs.core.stream.store import stored_size
-from refjs.core.types.config import Retention, StorageKind, StreamConfig
+from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.plain import decode_stream_config
@@ -103,7 +107,6 @@ from refjs.core.wire import headers
 
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
-_EXPECTED_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
 _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 
 
@@ -124,10 +127,11 @@ class StreamHost(SweptStream):
         self.leading = False
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
+        self.gate = ReadGate(engine.gates, account.name, self._wake_consumers)
+        self._held = HeldPublishes(self, quota, self.receive)
         self._scheduler = Scheduler(
-            engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message
+            engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.gate
         )
-        self.gate = ReadGate(engine, self._wake_consumers)
         self._rollups = RollupPurges(self)
         self._expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
@@ -137,7 +141,9 @@ class StreamHost(SweptStream):
         self._mapping = make_subject_mapping(engine, account, config)
         self._acks = PubAcks(engine, account, config.name)
         self._batch_acks = BatchAcks(self._acks.prefix, self._acks.send_raw, self._acks.send_error)
-        self._buffer = PublishBuffer(engine.router, self._propose_messages, self._choose_log_entry_boundaries)
+        self._buffer = PublishBuffer(
+            engine.router, self._propose_messages, lambda row: choose_entry_ends(self.log, row)
+        )
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
         self._batches = AtomicBatches(
@@ -147,7 +153,7 @@ class StreamHost(SweptStream):
             engine, config.name, self._propose_fast_message, self._acks.send_raw, self._batch_acks.acknowledge_batch
         )
         self._sources = Sources(engine, account, self)
-        self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
+        self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info, self.gate)
         self._pending_answers.queue_create_response(assignment.reply)
         self.log: Log[GroupEntry]
         self.replica: Replica
@@ -261,6 +267,7 @@ class StreamHost(SweptStream):
             host.stop_serving("Leadership Change")
         self.consumers = {}
         self._buffer.forget()
+        self._held.forget()
         self._answers.clear()
         self.pending_changes.clear_and_run_queued_requests()
         self._batches.close()
@@ -333,6 +340,8 @@ class StreamHost(SweptStream):
 
     def receive(self, message: Message) -> bool:
         """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
+        if (self.engine.gates.closed or self._held.messages) and self._held.hold_if_needed(message):
+            return True
         router, reply = self.engine.router, message.reply
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
         is_plain = not (
@@ -351,21 +360,18 @@ class StreamHost(SweptStream):
             self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
-    def _choose_log_entry_boundaries(self, messages: list[Publish]) -> list[int]:
-        size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
-        if not self.log.can_accept_all_publishes(len(messages), size):
-            return list(range(1, len(messages) + 1))
-        return publish_batch_boundaries(messages) if self.log.must_keep_entries_small() else [len(messages)]
-
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
         """Propose published messages to the log, and return False if this replica is not the leader."""
         index = self.log.propose(entry)
         if index == 0:
             return False
-        if not self.replica.stream.config.no_ack:
+        config = self.replica.stream.config
+        if not config.no_ack:
             self._acks.expect(index, publishers)
         if self.engine.router.trace is not None and isinstance(entry, Publish):
             self._answers[index] = self.engine.router.trace.defer_until_stored(self.name, entry.subject)
+        if config.allow_rollup_hdrs and config.retention is Retention.INTEREST:
+            self._rollups.anticipate(index, entry, self._answers)
         self.drain()
         return True
 
@@ -386,8 +392,6 @@ class StreamHost(SweptStream):
             return
         message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
-        if needs_care and self.gate.end and headers.get(block, _EXPECTED_ON_SUBJECT):
-            self._expiry.finish_at_once()  # The condition must not find an expired message, and a publish cannot wait.
         if config.allow_msg_schedules:
             raise_rules_if_ends_schedule(self.engine, message)
         refused = check_file_message_size(self.replica.stream.config.storage, message)
@@ -437,6 +441,8 @@ class StreamHost(SweptStream):
             return
         if answer is not None:
             self._answers[index] = answer
+        if isinstance(entry, (Publish, PublishBatch)):
+            self._rollups.anticipate(index, entry, self._answers)
         self.drain()
 
     def delete_consumer(self, name: str, answer: Answer) -> None:
@@ -620,11 +626,6 @@ class StreamHost(SweptStream):
             case _:
                 assert_never(entry)
 
-    def _notify_removal_and_markers(self, entry: RareEntry, outcome: GroupOutcome) -> None:
-        self._on_removal_or_config_change(entry)
-        if isinstance(outcome, Removed):
-            self._on_delete_markers_stored(outcome.markers)
-
     def _on_consumer_created(self, consumer: Consumer) -> None:
         if consumer.name not in self.consumers:
             self.leader_advisory_publisher().publish_consumer_leader(consumer)
@@ -682,9 +683,10 @@ class StreamHost(SweptStream):
         elif reply:
             self._acks.send_error(reply, decided)
 
-    def _on_delete_markers_stored(self, markers: list[Stored]) -> None:
-        """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""
-        for marker in markers:
+    def _notify_removal_and_markers(self, entry: RareEntry, outcome: GroupOutcome) -> None:
+        """Follow up a removal, wake consumers for its delete markers, and republish the markers if configured."""
+        self._on_removal_or_config_change(entry)
+        for marker in outcome.markers if isinstance(outcome, Removed) else []:
             for consumer in self.replica.consumers_for_subject(marker.message.subject):
                 self.engine.wake(self.consumers[consumer.name])
             if self._mapping is not None:

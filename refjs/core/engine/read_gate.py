@@ -1,0 +1,109 @@
+"""Makes a stream's readers wait while its leader removes messages with more than one log entry (STR-LIM-015).
+
+Whatever depends on the stored messages is a reader: a get, a delivery, a report of the stream's size, a schedule, and a
+publish with a condition.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Final, final
+
+from refjs.core.engine.timers import Timer, Timers
+from refjs.core.types.units import Nanos, Seq
+
+EXPIRY: Final = "expiry"
+UPDATE: Final = "update"
+PURGE: Final = "purge"
+ROLLUP: Final = "rollup"
+
+
+@final
+class ReadGates:
+    """The gates of all streams on one server, for the readers that need more than one stream."""
+
+    def __init__(self, timers: Timers, time: Callable[[], Nanos]) -> None:
+        self.timers = timers
+        self.time = time
+        self.closed: list[ReadGate] = []
+        self.waiting = 0
+        """The number of reads that wait until no gate is closed."""
+
+    def run_when_open(self, read: Callable[[], None]) -> None:
+        """Call ``read`` as soon as no stream has an unfinished removal, which is usually at once."""
+        if self.closed:
+            self.waiting += 1
+            self.closed[0].defer_read(partial(self._retry_read, read))
+        else:
+            read()
+
+    def _retry_read(self, read: Callable[[], None]) -> None:
+        self.waiting -= 1
+        self.run_when_open(read)
+
+
+@final
+class ReadGate:
+    """The unfinished removals of one stream of ``account``, and the reads that wait for them."""
+
+    def __init__(self, gates: ReadGates, account: str, wake_consumers: Callable[[], None]) -> None:
+        self._gates = gates
+        self.account = account
+        self._wake_consumers = wake_consumers
+        self._removals: dict[str, Seq] = {}
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._timer = Timer(self._retry_reads)
+        self.end: Seq = 0
+        """Messages below this sequence may be about to be removed. It is 0 if no removal is unfinished."""
+        self.abandoned = 0
+        """How often this server has stopped leading the stream, and so has given up its removals."""
+        self.is_urgent = False
+        """Whether so many publishes wait that the unfinished removals must skip their remaining steps."""
+
+    def close(self, removal: str, end: Seq) -> None:
+        """Hide the messages below the sequence ``end`` until ``open`` is called for ``removal``."""
+        if not self._removals:
+            self._gates.closed.append(self)
+        self._removals[removal] = max(end, self._removals.get(removal, 1))
+        self.end = max(self.end, self._removals[removal])
+
+    def open(self, removal: str) -> None:
+        """Record that the last log entry of ``removal`` has been applied."""
+        if removal in self._removals:
+            del self._removals[removal]
+            self.end = max(self._removals.values(), default=0)
+            if not self._removals:
+                self._gates.closed.remove(self)
+                self.is_urgent = False
+            # The caller is applying log entries, so the reads run later in this turn.
+            self._gates.timers.set(self._timer, self._gates.time())
+
+    def abandon_removals(self) -> None:
+        """Let the waiting reads find out that this server no longer leads the stream."""
+        self.abandoned += 1
+        for removal in list(self._removals):
+            self.open(removal)
+
+    def defer_read(self, retry: Callable[[], None]) -> None:
+        """Call ``retry`` after the next removal has finished. ``retry`` must check ``end`` again."""
+        self._waiting.append(retry)
+
+    def run_when_open(self, read: Callable[[], None]) -> None:
+        """Call ``read`` as soon as all removals are finished or abandoned, which is usually at once."""
+        if self.end:
+            self.defer_read(partial(self.run_when_open, read))
+        else:
+            read()
+
+    def _retry_reads(self, _now: Nanos) -> None:
+        self._wake_consumers()
+        left = len(self._waiting)
+        try:
+            while left:
+                left -= 1
+                self._waiting.popleft()()
+        finally:
+            if left:  # One read has met a disk error. The others may belong to other streams.
+                self._gates.timers.set(self._timer, self._gates.time())
