@@ -48,7 +48,7 @@ class GroupedClusterView(ClusterView):
         begin_handover: Callable[[Group, ServerId], None],
     ) -> None:
         self._begin_handover = begin_handover
-        self._options = options
+        self.options = options
         self._logs = logs
         self._roster = roster
         self._leader_queries = leader_queries
@@ -79,7 +79,7 @@ class GroupedClusterView(ClusterView):
             self._old_streams = {META, *[each.group for each in jetstream.assignments()]}
 
     def describe(self, assignment: AssignStream) -> GroupInfo:
-        info = GroupInfo(self._options.cluster_name)
+        info = GroupInfo(self.options.cluster_name)
         group = self._logs.groups.get(assignment.group)
         if group is None:
             if self.all_offline(assignment):
@@ -93,7 +93,7 @@ class GroupedClusterView(ClusterView):
         config = decode_stream_config(assignment.config)
         info.group = public_stream_group_name(assignment.group, len(assignment.peers), config.storage)
         info.leader_since = group.led_since
-        info.traffic_account = self._options.security.system_account
+        info.traffic_account = self.options.security.system_account
         # A server that was removed from the cluster stays in the group until its replacement has caught up.
         servers = self._logs.groups[META].raft.members.everybody()
         info.replicas = [each for each in self.members(group.name) if each.name != info.leader and each.name in servers]

@@ -137,6 +137,7 @@ class Node:
             outside=outside,
             process=process,
         )
+        self._cluster_view.options = self.broker.options  # A reload changes only the broker's copy.
         self._storage_limits: StorageLimits | None = None
         if (jetstream := self.broker.jetstream) is not None:
             self._storage_limits = StorageLimits(self._logs, jetstream)

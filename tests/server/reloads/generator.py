@@ -309,7 +309,13 @@ def _list_choices(site: Site, rng: Random) -> Choices:
     choices["https" if is_https else "http"] = [site.address("monitor")]
     if is_https or rng.random() < 0.5:
         choices |= {"tls": [None] if is_https else [None, False], **_list_tls_choices(site, "tls")}
-    choices |= _list_cluster_choices(site, rng) if rng.random() < 0.35 else _list_jetstream_choices(site, rng)
+    role = rng.random()
+    if 0.6 <= role < 0.8:
+        choices |= _list_cluster_choices(site, rng) | _list_jetstream_choices(site, rng)
+        # A member of a JetStream cluster needs a route, and a reload cannot turn its JetStream off.
+        choices |= {"cluster.routes": choices["cluster.routes"][1:], "jetstream.+enabled": [None]}
+    else:
+        choices |= _list_cluster_choices(site, rng) if role < 0.35 else _list_jetstream_choices(site, rng)
     if rng.random() < 0.5:
         account = {"accounts": "A", "operator": site.accounts["A"].public}.get(mode)
         choices |= _list_leafnode_choices(site, rng, account)

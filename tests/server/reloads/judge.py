@@ -7,9 +7,11 @@ import json
 import re
 import shutil
 import ssl
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -28,6 +30,7 @@ _VOLATILE: Final = re.compile(
     "server_id|id|now|start|uptime|config_load_time|mem|cpu|client_id|nonce|xkey|ts|created|time|server|seq|update_time"
     "|(in|out)_.*(msgs|bytes)|total_connections|http_req_stats|last_active|first_ts|last_ts|api|subscriptions"
     "|connections|sublist_stats|client_connections|max_storage|gomemlimit|disk_io_wait_stats"
+    "|leader|leader_since|peer|replicas|raft_group|pending|snapshot|founded"
 )
 """The fields that depend on the time, on chance, or on the traffic so far. ``max_storage`` follows the free space."""
 _LOGINS: Final = (("other", "other"), ("other", "changed"), ("new", ""), ("c", "c"), ("keep", "wrong"), ("", ""))
@@ -36,6 +39,9 @@ _PAYLOAD_SIZES: Final = (2_500, 4_000, 10_000, 30_000)
 _BATCH: Final = b"NATS/1.0\r\nNats-Batch-Id: b\r\nNats-Batch-Sequence: %d\r\n%b\r\n"
 _STREAM: Final = {"name": "S", "subjects": ["stored"], "storage": "memory", "allow_atomic": True}
 _SETTLE_SECONDS: Final = 15.0
+_RESPONSE_SECONDS: Final = 10.0
+_STATUS_SECONDS: Final = 1.5
+"""How long a server needs to learn the tags and the free space of another."""
 
 
 def _flatten(path: str, value: object) -> Iterator[tuple[str, object]]:
@@ -59,7 +65,7 @@ class _Visit:
         self._neighbours = {"hub": self._start_hub()} if options.leafnodes else {}
         self.server = stack.enter_context(loop.serve(options))
         if options.cluster:
-            self._neighbours["peer"] = self._start_route_peer()
+            self._neighbours["peer"] = stack.enter_context(loop.serve(self._describe_route_peer()))
 
     # -- connecting ---------------------------------------------------------------------------------------------
 
@@ -74,11 +80,25 @@ class _Visit:
         listener = LeafConfig(HOST, self._site.ports["hub"], tls=either_way, no_advertise=True)
         return self._stack.enter_context(self._loop.serve(replace(options, leafnodes=listener)))
 
-    def _start_route_peer(self) -> Server:
-        options, tls = self._describe_neighbour("peer")
+    @property
+    def _is_clustered(self) -> bool:
+        return self.options.jetstream and self.options.cluster is not None
+
+    def _describe_route_peer(self) -> ServerOptions:
+        """In a JetStream cluster, either server may answer a request, so both get the same accounts and limits."""
+        (options, tls), ours, home = self._describe_neighbour("peer"), self.options, self._site.home / "run"
         routes = (f"nats://r:r@{self._site.address('route')}",)
         cluster = ClusterConfig(host=HOST, port=self._site.ports["peer"], routes=routes, tls=tls, no_advertise=True)
-        return self._stack.enter_context(self._loop.serve(replace(options, cluster=cluster)))
+        if not self._is_clustered or ours.cluster is None:
+            return replace(options, cluster=cluster)
+        shared = ("jetstream", "js", "security", "single_user", "limits", "tags", "feature_flags")
+        return replace(
+            options,
+            **{name: getattr(ours, name) for name in shared},
+            cluster=replace(cluster, name=ours.cluster.name),
+            store_dir=str(home / "peer-store"),
+            resolver=replace(ours.resolver, directory=ours.resolver.directory and str(home / "peer-jwt")),
+        )
 
     def _open(self, port: str) -> Peer:
         return self._stack.enter_context(closing(Peer(self._site.ports[port])))
@@ -98,6 +118,7 @@ class _Visit:
         elif user:
             said |= {"user": user, "pass": password, "auth_token": password}
         peer.write(b"CONNECT %b\r\n" % json.dumps(said).encode())
+        peer.delay_max = _RESPONSE_SECONDS * self._is_clustered
         peer.exchange(b"SUB reply 9\r\n" if port == "client" else b"")
         return peer
 
@@ -108,9 +129,11 @@ class _Visit:
             if name not in self._early or self._early[name].closed:
                 self._early[name] = self._log_in(user, user, port=port)
 
-    async def rename_route_peer(self) -> None:
-        """Give the other server the new cluster name too, because it has adopted the old one."""
-        if self.options.cluster and (peer := self._neighbours["peer"]).options.cluster:
+    async def reload_route_peer(self) -> None:
+        """Give the other server the new shared settings, or only the new cluster name, which it has adopted."""
+        if self._is_clustered:
+            self._neighbours["peer"].reload(self._describe_route_peer())
+        elif self.options.cluster and (peer := self._neighbours["peer"]).options.cluster:
             peer.reload(replace(peer.options, cluster=replace(peer.options.cluster, name=self.options.cluster.name)))
 
     def reconnect_closed_peers(self) -> None:
@@ -139,6 +162,10 @@ class _Visit:
                     _SETTLE_SECONDS,
                 )
                 self.seen[f"links of the {name}"] = count
+        if self._is_clustered:
+            servers = self.server, self._neighbours["peer"]
+            self.seen["meta leader"] = eventually(lambda: self._loop.call(_are_healthy(servers)))
+            time.sleep(_STATUS_SECONDS)
 
     # -- observing ----------------------------------------------------------------------------------------------
 
@@ -216,8 +243,15 @@ class _Visit:
 
     def _observe_jetstream(self, client: Peer) -> None:
         self._note("account", client.request("$JS.API.INFO"))
-        self._note("stream", client.request("$JS.API.STREAM.CREATE.S", _STREAM))
-        self._note("second stream", client.request("$JS.API.STREAM.CREATE.T", {"name": "T", "storage": "memory"}))
+        replicas = {"num_replicas": 2 if self._is_clustered else 1}
+        self._note("stream", client.request("$JS.API.STREAM.CREATE.S", _STREAM | replicas))
+        for tag in ("az:1", "ssd") if self._is_clustered else ():
+            placed = {"name": "P", "storage": "memory", "placement": {"tags": [tag]}, **replicas}
+            self._note(f"stream on {tag}", client.request("$JS.API.STREAM.CREATE.P", placed))
+            client.request("$JS.API.STREAM.DELETE.P")
+        self._note(
+            "second stream", client.request("$JS.API.STREAM.CREATE.T", {"name": "T", "storage": "memory", **replicas})
+        )
         for name in "CDE":
             body = {"stream_name": "S", "config": {"durable_name": name, "ack_policy": "explicit"}}
             self._note(f"consumer {name}", client.request(f"$JS.API.CONSUMER.CREATE.S.{name}", body))
@@ -225,6 +259,7 @@ class _Visit:
         self._note("batch", client.request("stored", 2, _BATCH % (2, b"Nats-Batch-Commit: 1\r\n")))
         client.request("stored", 3)
         lines = client.exchange(b"PUB $JS.API.CONSUMER.MSG.NEXT.S.C reply 0\r\n\r\n") + client.exchange()
+        lines = lines or client.await_lines()
         self.seen["tokens of an ack subject"] = [line.count(b".") for line in lines if b"$JS.ACK" in line]
 
     def _observe_resolver(self) -> None:
@@ -273,6 +308,11 @@ async def _count_links(server: Server, page: str) -> int:
     return len(server.broker.leafnodes.links) if page == "leafz" else len(server.broker.source.process.routes())
 
 
+async def _are_healthy(servers: tuple[Server, ...]) -> bool:
+    pages = [each.broker.page("healthz", {}, 0) for each in servers]
+    return all(each is not None and each.status == HTTPStatus.OK for each in pages)
+
+
 def _observe_server(site: Site, loop: Loop, first: Settings, second: Settings | None) -> dict[str, object]:
     """Start a server on ``first``, reload ``second`` if there is one, and return the observations."""
     shutil.rmtree(site.home / "run", ignore_errors=True)
@@ -286,7 +326,7 @@ def _observe_server(site: Site, loop: Loop, first: Settings, second: Settings | 
             error = loop.call(running.reload_config(visit.server, site.flags(), asyncio.Lock()))
             if error:
                 return {"the reload's error": error}
-            loop.call(visit.rename_route_peer())
+            loop.call(visit.reload_route_peer())
             visit.reconnect_closed_peers()
         return visit.observe()
 

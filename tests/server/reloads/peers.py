@@ -18,6 +18,7 @@ from refjs.server.options import ServerOptions, TlsConfig
 from refjs.server.server import Server
 from tests.server.reloads.generator import HOST
 from tests.support.certificates import Pair
+from tests.support.waiting import eventually
 
 T = TypeVar("T")
 _PATIENCE: Final = 60.0
@@ -81,6 +82,8 @@ class Peer:
         self.info: dict[str, Any] = {}
         self.tls: tuple[object, ...] = ()
         """The server's certificate, the TLS version and the cipher suite."""
+        self.delay_max = 0.0
+        """How many seconds a response may take, because it comes from another server."""
 
     def start_tls(self, context: ssl.SSLContext) -> None:
         """Perform the handshake."""
@@ -136,13 +139,22 @@ class Peer:
         return [line for line in lines if line not in (b"", b"PING", b"PONG") and not line.startswith(b"INFO ")]
 
     def request(self, subject: str, body: object = None, headers: bytes = b"") -> dict[str, Any]:
-        """Return the JSON response to a request, or else the lines that have arrived."""
+        """Return the JSON response to a request, or else the lines that have arrived within ``delay_max``."""
         data = headers + (b"" if body is None else json.dumps(body).encode())
+        if self.delay_max:
+            self.exchange()  # All peers share the reply subject, so another's response would end the wait.
         sizes = b"%d %d" % (len(headers), len(data))
         lines = self.exchange(b"HPUB %b reply %b\r\n%b\r\n" % (subject.encode(), sizes, data))
-        lines += self.exchange()  # The server sends the response in the same turn, but after the first PONG.
+        lines += self.exchange()  # The server sends its response in the same turn, but after the first PONG.
+        lines = lines or self.await_lines()
         found = [line for line in lines if line.startswith(b'{"')]
         return dict(json.loads(found[-1])) if found else {"lines": lines}
+
+    def await_lines(self) -> list[bytes]:
+        """Return the next lines, or nothing after ``delay_max``. A peer that has waited in vain does not wait again."""
+        lines = eventually(self.exchange, lambda lines: lines or self.closed, self.delay_max)
+        self.delay_max *= bool(lines)
+        return lines
 
     def close(self) -> None:
         """Close the connection."""

@@ -56,7 +56,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Site:
 
 @pytest.mark.req("CFG-RLD-002", "CFG-RLD-010")
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [0, 12, 26, 50, 150])
+@pytest.mark.parametrize("seed", [0, 12, 17, 26, 50, 150])
 def test_reloaded_server_equals_a_restarted_one(site: Site, seed: int) -> None:
     """Clients, routes, leaf nodes and monitors observe the same, even if they connected before the reload."""
     pair = draw_pair(site, seed)
