@@ -121,25 +121,30 @@ class AccountQuota:
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
         limits = self._limits_for_replica_count(config.num_replicas)
-        sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
-        count = sum(each.counts.get(config.num_replicas, 0) if self._tiers else len(each.configs) for each in sets)
-        same = [each.configs[config.name] for each in sets if config.name in each.configs]
-        count -= sum([not self._tiers or each.num_replicas == config.num_replicas for each in same])
-        if 0 < limits.max_streams <= count:
+        if self._is_filled_by_others(config, [self.assigned, self.proposed] if with_proposed else [self.assigned]):
             return table.MAXIMUM_STREAMS_LIMIT
         refused = self._check_max_consumers(config)
         if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):
             return self.check_reservation(config, with_proposed=with_proposed)
         return refused
 
+    def _is_filled_by_others(self, config: StreamConfig, sets: list[Reservations]) -> bool:
+        """Return whether the other streams in ``sets`` have reached the ``max_streams`` that applies to ``config``."""
+        count = sum(each.counts.get(config.num_replicas, 0) if self._tiers else len(each.configs) for each in sets)
+        same = [each.configs[config.name] for each in sets if config.name in each.configs]
+        count -= sum([not self._tiers or each.num_replicas == config.num_replicas for each in same])
+        return 0 < self._limits_for_replica_count(config.num_replicas).max_streams <= count
+
     def has_limits_for_replica_count(self, config: StreamConfig) -> bool:
         """Return whether the account has limits for a stream's replica count. With tiers, it may have none."""
         return not self._tiers or tier_name(config.num_replicas) in self._tiers
 
     def check_tier_change(self, config: StreamConfig) -> ApiError | None:
-        """Return an error if a stream would be scaled into a missing tier. A full tier accepts it (CLU-CHG-008)."""
-        scales = config.num_replicas != self.assigned.configs[config.name].num_replicas
-        return table.NO_LIMITS if scales and not self.has_limits_for_replica_count(config) else None
+        """Return an error if a stream would be scaled into a missing tier, or up into a full one (CLU-CHG-008)."""
+        added = config.num_replicas - self.assigned.configs[config.name].num_replicas
+        if added and not self.has_limits_for_replica_count(config):
+            return table.NO_LIMITS
+        return table.MAXIMUM_STREAMS_LIMIT if added > 0 and self._is_filled_by_others(config, [self.assigned]) else None
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
         """Return an error if a stream configuration violates one of the account's per-stream limits."""

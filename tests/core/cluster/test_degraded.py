@@ -179,13 +179,14 @@ def test_a_removed_server_turns_jetstream_off(*, is_leader: bool) -> None:
 
 
 @pytest.mark.req("CLU-CHG-008")
-def test_a_stream_can_be_scaled_into_a_tier_that_has_reached_max_streams() -> None:
-    """The limit applies only to new streams, as in nats-server."""
+def test_a_stream_can_be_scaled_down_but_not_up_into_a_tier_that_has_reached_max_streams() -> None:
+    """A scale-up is checked like a new stream, as in nats-server."""
     servers = Operated(owner=Account(name=OWNER, limits=Limits(max_streams=1), tier="R1,R3"))
     servers.api("STREAM.CREATE.S", R3)
     servers.api("STREAM.CREATE.T", {"name": "T"})
-    assert servers.api("STREAM.UPDATE.T", R3 | {"name": "T"})["config"]["num_replicas"] == 3
-    assert servers.api("STREAM.CREATE.U", R3 | {"name": "U"})["error"]["err_code"] == 10027
+    assert servers.api("STREAM.UPDATE.T", R3 | {"name": "T"})["error"]["err_code"] == 10027
+    assert servers.api("STREAM.UPDATE.S", {"name": "S"})["config"]["num_replicas"] == 1
+    assert servers.api("STREAM.CREATE.U", {"name": "U"})["error"]["err_code"] == 10027
 
 
 @pytest.mark.req("CLU-CHG-010")

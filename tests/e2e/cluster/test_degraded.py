@@ -139,12 +139,13 @@ def test_a_stream_moves_as_soon_as_its_info_lists_fewer_servers(start: Start) ->
         cluster.api("STREAM.DELETE.S")
 
 
-def test_a_stream_is_scaled_into_a_full_tier(start: Start) -> None:
-    """``max_streams`` limits only new streams."""
+def test_a_stream_is_scaled_down_into_a_full_tier(start: Start) -> None:
+    """``max_streams`` limits only new streams and scale-ups."""
     cluster = start(owner=Account(name=OWNER, limits=Limits(max_streams=1), tier="R1,R3"))
     assert "config" in cluster.api("STREAM.CREATE.T", R3 | {"name": "T"})
     cluster.api("STREAM.CREATE.S", {"name": "S"})
-    assert cluster.api("STREAM.UPDATE.S", R3)["config"]["num_replicas"] == 3
+    assert cluster.api("STREAM.UPDATE.S", R3)["error"]["err_code"] == 10027
+    assert cluster.api("STREAM.UPDATE.T", {"name": "T"})["config"]["num_replicas"] == 1
 
 
 def create_on_n1_and_n2(cluster: Cluster) -> dict[str, object]:
