@@ -19,8 +19,8 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias, final
 
-from refjs.testing.cluster import ClusterProcesses
-from refjs.testing.identities import JETSTREAM, Key, account_key, user_key, user_token
+from refjs.testing.cluster import ClusterProcesses, free_ports
+from refjs.testing.identities import JETSTREAM, Key, account_key, credentials, user_key, user_token
 from refjs.testing.peer import ServerProcess
 from tests.support.session import Session
 from tests.support.token_cluster import FULL, Realm
@@ -35,6 +35,8 @@ _MEGABYTE: Final = 1 << 20
 _NOT_READY: Final = ("no response", 10008)
 _IN_FILE: Final = {"streams": "max_streams", "consumer": "max_consumers", "disk_storage": "max_file"}
 _NUMBERS: Final = count()
+_LIVES_MAX: Final = 200
+"""The number of lives that one deployment serves. A reload cannot add an account to ``default_js_domain``."""
 
 
 class Setup(NamedTuple):
@@ -52,16 +54,30 @@ SETUPS: Final = [Setup(*each) for each in product((True, False), (1, 3))]
 
 def _draw_limits(rng: Random, tiers: tuple[str, ...]) -> dict[str, Any]:
     """Return the limits by tier. The tier "" covers all replica counts, and no tier at all disables JetStream."""
-    choices = {"streams": (-1, -1, 1, 2), "consumer": (-1, 1, 2, 3), "disk_storage": (-1, -1, 4 * _MEGABYTE)}
+    choices = {"streams": (-1, 1, 1, 2), "consumer": (-1, 1, 1, 3), "disk_storage": (-1, -1, 4 * _MEGABYTE)}
     return {tier: {name: rng.choice(values) for name, values in choices.items()} for tier in tiers}
 
 
 def _draw_use(rng: Random, setup: Setup) -> list[Step]:
-    stream, replicas = rng.choice("SSST"), rng.choice((1, setup.size, setup.size))
-    steps: list[Step] = [("add_stream", stream, replicas, rng.choice((-1, -1, _MEGABYTE, 3 * _MEGABYTE)))]
-    steps += [("publish", stream)] * rng.randint(1, 2)
-    steps += [("add_consumer", stream, name, rng.choice((0, 1, 1))) for name in rng.sample("CDEF", rng.randint(0, 3))]
+    """Create and use one or two streams. In a cluster, they begin in different tiers, and may then change tiers."""
+    sizes = rng.choice(((1, setup.size), (setup.size, 1), (setup.size, 1)))
+    streams = [*zip(rng.choice(("S", "ST", "ST", "TS")), sizes, strict=False)]
+    steps: list[Step] = [("add_stream", *each, rng.choice((-1, -1, _MEGABYTE, 3 * _MEGABYTE))) for each in streams]
+    for stream, _ in streams:
+        steps += [("publish", stream)] * rng.randint(1, 2)
+        names = rng.sample("CDEF", rng.randint(0, 4))
+        steps += [("add_consumer", stream, name, rng.choice((0, 1, 1))) for name in names]
+    stream, replicas = rng.choice(streams)
+    if setup.size > 1 and rng.random() < 0.6:
+        steps.insert(rng.choice((len(streams), len(steps))), ("scale", stream, 1 if replicas > 1 else setup.size))
     return steps + [("delete_stream", stream)] * (rng.random() < 0.1)
+
+
+def _draw_leaf_visit(rng: Random, setup: Setup) -> list[Step]:
+    """Without a domain, the hub and the leaf node share the API's subjects, so the hub must not have JetStream."""
+    domain = rng.choice(("", "", "leaf")) if setup.is_operated else "leaf"
+    steps: list[Step] = [("push", {})] * (not domain or rng.random() < 0.5)
+    return [*steps, ("use_leaf", domain, rng.random() < 0.3), ("inspect",)]
 
 
 def draw_life(setup: Setup, seed: int) -> list[Step]:
@@ -69,13 +85,15 @@ def draw_life(setup: Setup, seed: int) -> list[Step]:
     rng = Random(seed)
     # A life keeps its tiers, except for a moment while the account is in use. Otherwise, nats-server refuses every
     # publish or does not recover the streams (docs/lists).
-    tiers = rng.choice([("",), ("",), ("R1",), ("R1", "R3"), ("R1", "R3")]) if setup.is_operated else ("",)
+    tiers = rng.choice([("",), ("",), ("R1",), *[("R1", "R3")] * (1 + setup.size)]) if setup.is_operated else ("",)
     steps: list[Step] = [("push", _draw_limits(rng, tiers)), *_draw_use(rng, setup)]
-    events = ["use", "use", "push", "push", "disable", "delete", "purge"]
+    events = ["use", "use", "push", "push", "disable", "delete", "purge", "leaf", "leaf"]
     events += ["expire"] * setup.is_operated + ["restart"] * (setup.size == 1) + ["remove a tier"] * (tiers != ("",))
-    for event in [*rng.choices(events, k=rng.randint(1, 5)), rng.choice(("delete", "push", "use"))]:
+    for event in [*rng.choices(events, k=rng.randint(1, 5)), rng.choice(("delete", "delete", "push", "use"))]:
         if event == "use":
             steps += _draw_use(rng, setup)
+        elif event == "leaf":
+            steps += _draw_leaf_visit(rng, setup)
         elif event == "remove a tier":
             whole: Step = ("push", _draw_limits(rng, tiers))
             part = _draw_limits(rng, (rng.choice(("R1", "R3")),))
@@ -100,12 +118,18 @@ class Deployment:
     """The servers of one kind in one set-up."""
 
     def __init__(self, kind: Kind, setup: Setup, stack: ExitStack, *, is_control: bool = False) -> None:
-        self.setup, self.realm, self.is_control = setup, Realm(), is_control
-        config = self.realm.config(FULL) if setup.is_operated else 'include "accounts.conf"\n'
+        self.kind, self.setup, self.realm, self.is_control = kind, setup, Realm(), is_control
+        self.unused_keys = [account_key() for _ in range(_LIVES_MAX)]
+        domains = json.dumps({key.public: "" for key in self.unused_keys})
+        config = f"{self.realm.config(FULL)}default_js_domain: {domains}\n" if setup.is_operated else ""
+        config += 'include "accounts.conf"\n' * (not setup.is_operated) + 'include "leafnodes.conf"\n'
         processes = (
             ClusterProcesses(partial(_make_member, kind), config=config) if setup.size > 1 else kind(config=config)
         )
         self.servers = list(processes.servers.values()) if isinstance(processes, ClusterProcesses) else [processes]
+        self._leaf_ports = free_ports(setup.size)
+        for server, port in zip(self.servers, self._leaf_ports, strict=True):
+            (server.home / "leafnodes.conf").write_text(f'leafnodes {{listen: "127.0.0.1:{port}", no_advertise: true}}')
         self._write_accounts({})
         stack.enter_context(processes)
         self._await_meta_leader()
@@ -128,6 +152,15 @@ class Deployment:
                     return any(sum(peer["current"] for peer in each) == 2 for each in peers)
 
                 until(is_formed, "the cluster has a meta leader", 90)
+
+    def find_leaf_port(self, *, of_meta_leader: bool) -> int:
+        """Return the leaf node port of the meta leader or of another server, if there is one."""
+        if self.setup.size == 1:
+            return self._leaf_ports[0]
+        with closing(self.log_in(0, "SYS", self.realm.system)) as system:
+            ask = partial(system.json, "$SYS.REQ.SERVER.PING.JSZ")
+            leader = eventually(lambda: ask().get("data", {}).get("meta_cluster", {}).get("leader"))
+        return self._leaf_ports[int(leader.removeprefix("n")) - (1 if of_meta_leader else 2)]
 
     def _write_accounts(self, accounts: dict[str, Any]) -> None:
         blocks = {
@@ -169,10 +202,11 @@ class _Tenant:
 
     def __init__(self, deployment: Deployment) -> None:
         self._deployment, self._realm, self._setup = deployment, deployment.realm, deployment.setup
-        self._key = account_key()
+        self._key = deployment.unused_keys.pop()
         self._name = self._key.public if self._setup.is_operated else f"T{next(_NUMBERS)}"
         self._secret = f"the secret of {self._name}."
         self._turn = count()
+        self._scaled_down: list[str] = []
         self._was_removed = self._has_streams = self._is_expired = self._was_purged_while_expired = False
         self._limits: dict[str, Any] | None = None
 
@@ -252,6 +286,52 @@ class _Tenant:
         config = {"name": name, "num_replicas": replicas, "max_bytes": max_bytes, **described}
         return _summarize(self._ask(f"$JS.API.STREAM.CREATE.{name}", config))
 
+    def _ask_for_info(self, stream: str) -> Any:  # noqa: ANN401 - JSON, an error code or a text
+        # Without JetStream, nats-server does not answer for such a stream (docs/lists/nats-server-bugs.md).
+        is_silent = not self._limits and stream in self._scaled_down
+        return self._ask("$JS.API.INFO" if is_silent else f"$JS.API.STREAM.INFO.{stream}")
+
+    def scale(self, name: str, replicas: int) -> object:
+        info = self._ask_for_info(name)
+        if not isinstance(info, dict):
+            return info
+        self._scaled_down += [name] * (replicas == 1)
+        answer = self._ask(f"$JS.API.STREAM.UPDATE.{name}", info["config"] | {"num_replicas": replicas})
+
+        def is_settled(info: Any) -> bool:  # noqa: ANN401 - JSON
+            return isinstance(info, dict) and "leader" in info["cluster"] and "desired" not in info["cluster"]
+
+        eventually(lambda: self._ask(f"$JS.API.STREAM.INFO.{name}"), is_settled, _PATIENCE)
+        return _summarize(answer)
+
+    def use_leaf(self, domain: str, is_at_meta_leader: bool) -> object:  # noqa: FBT001 - an argument of a step
+        """Connect a leaf node that has a stream, and return who answers a request for it through each hub server."""
+        deployment, user = self._deployment, user_key()
+        login = "" if self._setup.is_operated else f"{self._name}:{self._name}@"
+        url = f"nats://{login}127.0.0.1:{deployment.find_leaf_port(of_meta_leader=is_at_meta_leader)}"
+        remote = {"url": url, "account": "L"} | ({"credentials": "user.creds"} if self._setup.is_operated else {})
+        settings = {
+            "accounts": {"L": {"jetstream": "enabled", "users": [{"user": "l", "password": "l"}]}},
+            "leafnodes": {"remotes": [remote]},
+            **({"jetstream": {"domain": domain}} if domain else {"default_js_domain": {"L": ""}}),
+        }
+        leaf = deployment.kind(config=json.dumps(settings))
+        (leaf.home / "user.creds").write_text(credentials(user_token(user, self._key), user))
+        subject = f"$JS.{domain}.API.STREAM.NAMES" if domain else "$JS.API.STREAM.NAMES"
+        with leaf, closing(Session(leaf.port, None, user="l", **{"pass": "l"})) as local:  # type: ignore[arg-type]
+            assert "config" in local.json("$JS.API.STREAM.CREATE.LEAF", {"name": "LEAF"}, _PATIENCE)
+            return [self._list_answers(server, subject) for server in range(self._setup.size)]
+
+    def _list_answers(self, server: int, subject: str) -> object:
+        """Return all answers to a request for stream names, after the hub has had time to learn of the leaf node."""
+        with closing(self._deployment.log_in(server, self._name, self._key)) as client:
+
+            def ask() -> list[str]:
+                answers = [json.loads(each or "{}") for each in client.ask(subject, count=2, seconds=0.3)]
+                return sorted(str(each.get("error", {}).get("err_code") or each.get("streams")) for each in answers)
+
+            return "not admitted" if client.closed else eventually(ask, [str(["LEAF"])].__eq__, _PATIENCE / 2)
+
     def delete_stream(self, name: str) -> object:
         return _summarize(self._ask(f"$JS.API.STREAM.DELETE.{name}"))
 
@@ -260,7 +340,7 @@ class _Tenant:
         return _summarize(self._ask(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", body))
 
     def publish(self, stream: str) -> object:
-        info = self._ask(f"$JS.API.STREAM.INFO.{stream}")
+        info = self._ask_for_info(stream)
         if not isinstance(info, dict):
             return info
         answer = eventually(lambda: self._ask(stream, self._secret), lambda each: each != "no responders", 5)
