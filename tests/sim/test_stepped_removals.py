@@ -11,15 +11,19 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.cluster.events import PeerLost
+from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.read_gate import ReadGate
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
+from refjs.core.wire import client as wire
 from refjs.core.wire import headers
+from refjs.testing.virtual import VirtualClient, VirtualServer
 from sim import SCENARIOS, Plan, run
 from sim.checkers.online.stepped_removals import SteppedRemovals, judge_stepped_removals
 from sim.cluster.small_sizes import small_sizes
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.world.setup import Setup
 from tests.support.cluster_net import Client, ClusterNet
+from tests.support.virtual_api import ask, enter, received
 
 _COUNT: Final = 40
 _ROLLUP: Final = headers.build(b"", [(b"Nats-Rollup", b"sub")])
@@ -368,3 +372,47 @@ def test_small_scenarios_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(ReadGate, "close", lambda *_: None)
     assert "was read during its removal" in str(run(SCENARIOS["fuzz_small"], 1, plan).result)
+
+
+def _fill_standalone(max_age: int = 0, max_storage: int = -1) -> tuple[VirtualServer, VirtualClient]:
+    """Return a standalone server with the streams ``S`` and ``T``, which got their messages at the same time."""
+    owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
+    server = VirtualServer(BrokerOptions(incremental=True, security=SecurityConfig((owner,))))
+    client = enter(server, "a", "SUB answer 1", "SUB later 2")
+    for name in "ST":
+        assert "config" in ask(client, f"STREAM.CREATE.{name}", {"name": name, "max_age": max_age})
+    for _ in range(_COUNT):
+        client.send(wire.pub(b"S", b"x") + wire.pub(b"T", b"x"))
+        server.advance(1)
+    return server, client
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.usefixtures("judge")
+def test_publish_to_a_full_account_waits_for_the_purge_of_another_stream() -> None:
+    """The message fits only after the last step. A standalone server's list waits too."""
+    server, client = _fill_standalone(max_storage=3000)
+    client.send(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"keep":1}') + wire.pub(b"T", bytes(1400), b"later"))
+    client.send(wire.pub(b"$JS.API.STREAM.LIST", b"", b"answer"))
+    server.advance(MILLISECOND)
+
+    answers = {each.subject: json.loads(each.payload) for each in received(client)}
+    assert answers[b"later"] == {"stream": "T", "seq": _COUNT + 1}
+    assert answers[b"answer"]["streams"][0]["state"]["messages"] == 1
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.usefixtures("judge")
+def test_expiry_check_takes_one_entry_while_a_reader_waits_for_all_streams() -> None:
+    """Otherwise, busy streams could keep ``/jsz`` waiting forever."""
+    server, _ = _fill_standalone(max_age=SECOND)
+    gates, seen = server.broker.engine.gates, list[int]()
+    other = ReadGate(gates, "B", lambda: None)
+    other.close("purge", 1)
+    server.broker.run_after_removals(lambda: seen.append(len(gates.closed)))
+    server.advance(SECOND + 250 * MILLISECOND - _COUNT + 2)
+    assert (gates.closed, seen) == ([other], [])
+
+    other.open("purge")
+    server.advance(1)
+    assert (seen, gates.waiting) == ([0], 0)
