@@ -1,4 +1,6 @@
 // The driver of nats.go: go build && refjs conform client --driver ./driver
+//
+// With the argument "legacy", it uses nats.JetStreamContext instead of the package jetstream.
 package main
 
 import (
@@ -11,38 +13,56 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/nats-io/nats.go/micro"
 )
 
 const timeout = 2 * time.Second
 
+const extensions = `reconnect serve drain_subscription publish_complete ack stream_info get_message list_streams
+	list_consumers create_consumer delete_consumer purge_stream kv_delete kv_purge object_delete object_list object_watch
+	connect.max_pending subscribe.iterator subscribe.queue subscribe.max_messages fetch.expires_ms fetch.heartbeat_ms
+	fetch.max_bytes fetch.keep kv_keys.iterator kv_watch.history `
+
 type instruction struct {
-	Op, URL, Stream, Subject, Consumer, Bucket, Key, Data string
-	Values                                                []string
-	Batch                                                 int
-	Start, Revision                                       uint64
-	Iterator                                              bool
-	MaxBytes                                              int  `json:"max_bytes"`
-	WorkMs                                                int  `json:"work_ms"`
-	UpdatesOnly                                           bool `json:"updates_only"`
+	Op, URL, Stream, Subject, Consumer, Bucket, Key, Data, Queue, Group string
+
+	Values                  []string
+	Batch                   int
+	Start, Revision, Seq    uint64
+	Iterator, Keep, History bool
+	MaxBytes                int  `json:"max_bytes"`
+	MaxMessages             int  `json:"max_messages"`
+	MaxPending              int  `json:"max_pending"`
+	WorkMs                  int  `json:"work_ms"`
+	ExpiresMs               int  `json:"expires_ms"`
+	HeartbeatMs             int  `json:"heartbeat_ms"`
+	UpdatesOnly             bool `json:"updates_only"`
+	NewOnly                 bool `json:"new_only"`
+	NoWait                  bool `json:"no_wait"`
 }
 
 type event struct {
-	Event  string   `json:"event"`
-	Data   string   `json:"data,omitempty"`
-	Kind   string   `json:"kind,omitempty"`
-	Seqs   []int    `json:"seqs,omitempty"`
-	Values []string `json:"values,omitempty"`
+	Event    string   `json:"event"`
+	Data     string   `json:"data,omitempty"`
+	Kind     string   `json:"kind,omitempty"`
+	Seqs     []int    `json:"seqs,omitempty"`
+	Values   []string `json:"values,omitempty"`
+	Supports []string `json:"supports,omitempty"`
+	Reports  []string `json:"reports,omitempty"`
+}
+
+// jetStreamAPI performs the operations that need JetStream.
+type jetStreamAPI interface {
+	open(in instruction)
+	perform(ctx context.Context, in instruction, result *event)
 }
 
 var (
-	nc          *nats.Conn
-	js          jetstream.JetStream
-	consumer    jetstream.Consumer
-	consuming   jetstream.ConsumeContext
-	kv          jetstream.KeyValue
-	objects     jetstream.ObjectStore
-	stopReading = func() error { return nil }
-	closed      = make(chan struct{}, 100)
+	nc           *nats.Conn
+	api          jetStreamAPI
+	subscription *nats.Subscription
+	stopReading  = func() error { return nil }
+	closed       = make(chan struct{}, 100)
 )
 
 func emit[T string | []byte](name string, data T) {
@@ -63,40 +83,61 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func consume(source jetstream.Consumer, in instruction, acks bool) {
-	handle := func(msg jetstream.Msg) {
-		time.Sleep(time.Duration(in.WorkMs) * time.Millisecond)
-		emit("message", msg.Data())
-		if acks {
-			msg.Ack()
+func milliseconds(count int, otherwise time.Duration) time.Duration {
+	if count == 0 {
+		return otherwise
+	}
+	return time.Duration(count) * time.Millisecond
+}
+
+func await(ctx context.Context, done <-chan struct{}) {
+	select {
+	case <-done:
+	case <-ctx.Done():
+		check(ctx.Err())
+	}
+}
+
+func collect(names <-chan string) (all []string) {
+	for name := range names {
+		all = append(all, name)
+	}
+	return all
+}
+
+func deliver(data []byte, in instruction) {
+	time.Sleep(milliseconds(in.WorkMs, 0))
+	emit("message", data)
+}
+
+func iterate(source *nats.Subscription, in instruction) {
+	for {
+		if msg, err := source.NextMsg(time.Hour); err == nil {
+			if deliver(msg.Data, in); in.Op == "push" {
+				msg.Ack()
+			}
+		} else if emit("error", err.Error()); !source.IsValid() {
+			emit("end", "")
+			return
 		}
 	}
-	expiry, heartbeat := jetstream.PullExpiry(4*time.Second), jetstream.PullHeartbeat(time.Second)
-	if in.Iterator {
-		messages := must(source.Messages(jetstream.PullMaxMessages(in.Batch), expiry, heartbeat))
-		stopReading = func() error { messages.Stop(); return nil }
-		go func() {
-			for {
-				if msg, err := messages.Next(); err == nil {
-					handle(msg)
-				} else if emit("error", err.Error()); errors.Is(err, jetstream.ErrMsgIteratorClosed) {
-					emit("end", "")
-					return
-				} else {
-					time.Sleep(250 * time.Millisecond)
-				}
-			}
-		}()
-		return
+}
+
+func watchObjects[T any](updates <-chan *T, name func(*T) string) {
+	for info := range updates {
+		if info != nil {
+			emit("message", name(info))
+		}
 	}
-	var buffer jetstream.PullConsumeOpt = jetstream.PullMaxMessages(in.Batch)
-	if in.MaxBytes > 0 {
-		buffer = jetstream.PullMaxBytes(in.MaxBytes)
+	emit("end", "")
+}
+
+func reportAsyncError(_ *nats.Conn, source *nats.Subscription, err error) {
+	if source != nil {
+		emit("error", err.Error())
+	} else {
+		emit("notice", err.Error())
 	}
-	onError := jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) { emit("error", err.Error()) })
-	consuming = must(source.Consume(handle, buffer, expiry, heartbeat, onError))
-	stopReading = func() error { consuming.Stop(); return nil }
-	go func() { <-consuming.Closed(); emit("end", "") }()
 }
 
 func perform(in instruction) (result event) {
@@ -112,18 +153,15 @@ func perform(in instruction) (result event) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	result.Event = "done"
-	data := []byte(in.Data)
-	onMessage := func(msg *nats.Msg) {
-		time.Sleep(time.Duration(in.WorkMs) * time.Millisecond)
-		emit("message", msg.Data)
-	}
 	switch in.Op {
 	case "connect":
 		nc = must(nats.Connect(in.URL, nats.Timeout(timeout), nats.ReconnectWait(250*time.Millisecond), nats.MaxReconnects(-1),
 			nats.PingInterval(time.Second), nats.MaxPingsOutstanding(3), nats.DrainTimeout(5*time.Second),
-			nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { emit("notice", err.Error()) }),
+			nats.ErrorHandler(reportAsyncError),
 			nats.ClosedHandler(func(*nats.Conn) { emit("closed", ""); closed <- struct{}{} })))
-		js = must(jetstream.New(nc))
+		api.open(in)
+	case "reconnect":
+		check(nc.ForceReconnect())
 	case "flush":
 		check(nc.FlushTimeout(timeout))
 	case "drain":
@@ -132,113 +170,61 @@ func perform(in instruction) (result event) {
 	case "close":
 		nc.Close()
 	case "send":
-		check(nc.Publish(in.Subject, data))
+		check(nc.Publish(in.Subject, []byte(in.Data)))
 	case "request":
-		result.Data = string(must(nc.Request(in.Subject, data, timeout)).Data)
+		result.Data = string(must(nc.Request(in.Subject, []byte(in.Data), timeout)).Data)
 	case "subscribe":
-		stopReading = must(nc.Subscribe(in.Subject, onMessage)).Unsubscribe
+		if in.Iterator {
+			subscription = must(nc.SubscribeSync(in.Subject))
+			go iterate(subscription, in)
+		} else {
+			subscription = must(nc.QueueSubscribe(in.Subject, in.Queue, func(msg *nats.Msg) { deliver(msg.Data, in) }))
+		}
+		if stopReading = subscription.Unsubscribe; in.MaxMessages > 0 {
+			check(subscription.AutoUnsubscribe(in.MaxMessages))
+		}
+	case "drain_subscription":
+		check(subscription.Drain())
+	case "serve":
+		handler := micro.HandlerFunc(func(request micro.Request) { deliver(request.Data(), in) })
+		stopReading = must(micro.AddService(nc, micro.Config{
+			Name: "driver", Version: "1.0.0", Endpoint: &micro.EndpointConfig{Subject: in.Subject, Handler: handler},
+			ErrorHandler: func(_ micro.Service, err *micro.NATSError) { emit("error", err.Error()) },
+			DoneHandler:  func(micro.Service) { emit("end", "") },
+		})).Stop
 	case "stop":
 		check(stopReading())
-	case "publish":
-		result.Seqs = []int{int(must(js.Publish(ctx, in.Subject, data, jetstream.WithMsgID(in.Data))).Sequence)}
-	case "publish_many":
-		var futures []jetstream.PubAckFuture
-		for _, value := range in.Values {
-			futures = append(futures, must(js.PublishAsync(in.Subject, []byte(value))))
-		}
-		for _, future := range futures {
-			seq := -1
-			select {
-			case ack := <-future.Ok():
-				seq = int(ack.Sequence)
-			case <-future.Err():
-			case <-ctx.Done():
-			}
-			result.Seqs = append(result.Seqs, seq)
-		}
-	case "open_consumer":
-		consumer = must(js.Consumer(ctx, in.Stream, in.Consumer))
-	case "fetch":
-		batch := must(consumer.Fetch(in.Batch, jetstream.FetchMaxWait(timeout)))
-		for msg := range batch.Messages() {
-			emit("message", msg.Data())
-			msg.Ack()
-		}
-		check(batch.Error())
-	case "consume":
-		consume(consumer, in, true)
-	case "drain_consumer":
-		consuming.Drain()
-	case "ordered":
-		config := jetstream.OrderedConsumerConfig{OptStartSeq: in.Start}
-		if in.Start > 0 {
-			config.DeliverPolicy = jetstream.DeliverByStartSequencePolicy
-		}
-		consume(must(js.OrderedConsumer(ctx, in.Stream, config)), in, false)
-	case "push", "ordered_push":
-		options := []nats.SubOpt{nats.OrderedConsumer(), nats.IdleHeartbeat(time.Second)}
-		if in.Op == "push" {
-			options = []nats.SubOpt{nats.Bind(in.Stream, in.Consumer)}
-		}
-		stopReading = must(must(nc.JetStream(nats.MaxWait(timeout))).Subscribe(in.Subject, onMessage, options...)).Unsubscribe
-	case "open_bucket":
-		kv = must(js.KeyValue(ctx, in.Bucket))
-	case "kv_put":
-		result.Seqs = []int{int(must(kv.Put(ctx, in.Key, data)))}
-	case "kv_get":
-		result.Data = string(must(kv.Get(ctx, in.Key)).Value())
-	case "kv_create":
-		must(kv.Create(ctx, in.Key, data))
-	case "kv_update":
-		must(kv.Update(ctx, in.Key, data, in.Revision))
-	case "kv_keys":
-		result.Values = must(kv.Keys(ctx))
-	case "kv_history":
-		for _, entry := range must(kv.History(ctx, in.Key)) {
-			result.Values = append(result.Values, string(entry.Value()))
-		}
-	case "kv_watch":
-		var options []jetstream.WatchOpt
-		if in.UpdatesOnly {
-			options = append(options, jetstream.UpdatesOnly())
-		}
-		watcher := must(kv.WatchAll(context.Background(), options...))
-		stopReading = watcher.Stop
-		go func() {
-			for entry := range watcher.Updates() {
-				if entry != nil {
-					emit("message", entry.Value())
-				}
-			}
-			emit("end", "")
-		}()
-	case "open_objects":
-		objects = must(js.ObjectStore(ctx, in.Bucket))
-	case "object_put":
-		must(objects.PutBytes(ctx, in.Key, data))
-	case "object_get":
-		result.Data = must(objects.GetString(ctx, in.Key))
 	default:
-		result.Event = "unsupported"
+		api.perform(ctx, in, &result)
 	}
 	return result
 }
 
 func classify(err error) string {
-	for _, missing := range []error{jetstream.ErrKeyNotFound, jetstream.ErrNoKeysFound, jetstream.ErrBucketNotFound, jetstream.ErrObjectNotFound} {
+	for _, missing := range []error{
+		jetstream.ErrKeyNotFound, jetstream.ErrNoKeysFound, jetstream.ErrBucketNotFound, jetstream.ErrObjectNotFound,
+		jetstream.ErrNoObjectsFound, nats.ErrKeyNotFound, nats.ErrNoKeysFound, nats.ErrBucketNotFound,
+		nats.ErrObjectNotFound, nats.ErrNoObjectsFound,
+	} {
 		if errors.Is(err, missing) {
 			return "not_found"
 		}
 	}
 	// The text stands for ErrKeyRevisionMismatch, so that the driver also builds with releases that lack it.
-	if errors.Is(err, jetstream.ErrKeyExists) || strings.Contains(err.Error(), "key revision mismatch") {
+	if errors.Is(err, jetstream.ErrKeyExists) || errors.Is(err, nats.ErrKeyExists) || strings.Contains(err.Error(), "key revision mismatch") {
 		return "conflict"
 	}
 	return ""
 }
 
 func main() {
-	emit("hello", "nats.go "+nats.Version)
+	hello := event{Event: "hello", Data: "nats.go " + nats.Version, Reports: []string{"end", "ready", "not_found", "conflict"}}
+	api, hello.Supports = &currentAPI{}, strings.Fields(extensions+currentExtensions)
+	if len(os.Args) > 1 && os.Args[1] == "legacy" {
+		api, hello.Supports = &legacyAPI{}, strings.Fields(extensions+legacyExtensions)
+		hello.Data += ", older API"
+	}
+	json.NewEncoder(os.Stdout).Encode(hello)
 	for input := json.NewDecoder(os.Stdin); ; {
 		var in instruction
 		if input.Decode(&in) != nil {

@@ -60,7 +60,9 @@ from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.profile import profile as profile_of_release
+from refjs.core.types.units import HOUR, SECOND
 from refjs.support import vocabulary
+from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.vocabulary import STANDARD_OUTPUT, Options, keep_abbreviations, write_json
@@ -178,7 +180,7 @@ def _add_file_commands(commands: SubParsers) -> None:
 def _add_client_command(commands: SubParsers) -> None:
     codes = {
         MET: "passed: no scenario failed, apart from those that the baseline excuses",
-        NOT_MET: "failed: a scenario failed",
+        NOT_MET: "failed: a scenario failed or was slow, or the library gave up under --strict",
         WRONG_USAGE: "the input is invalid, the driver or a server did not start, or every scenario was skipped",
     }
     examples = ["conform client --driver 'python driver.py'", "conform client --driver 'node driver.mjs' --budget 10m"]
@@ -192,7 +194,10 @@ def _add_client_command(commands: SubParsers) -> None:
     how = "scenarios at a time (default: 64; at most 200); lower it if that many drivers do not fit in memory"
     setup.add_argument("--jobs", type=int, default=64, metavar="N", help=how)
     which = parser.add_argument_group("the scenarios")
-    how = "select scenarios, as in '*/none' or consume; consume/restart+lost-pull combines faults (repeatable)"
+    how = (
+        "select from every workload with every fault, as in '*', '*/none' or consume; consume/restart+lost-pull"
+        " combines faults (repeatable; default: the usual faults of each workload)"
+    )
     which.add_argument("--scenario", action="append", default=[], metavar="GLOB", help=how)
     which.add_argument("--list", action="store_true", help="list the selected scenarios without running them")
     how = (
@@ -202,8 +207,15 @@ def _add_client_command(commands: SubParsers) -> None:
     which.add_argument("--random", type=int, default=0, metavar="N", help=how)
     vocabulary.add_budget_option(which, "play scenarios as --random does; those that have begun finish")
     vocabulary.add_seed_option(which, "the seed for random scenarios", default=1)
+    verdicts = parser.add_argument_group("the verdicts")
+    how = "a recovery is slow if it takes TIME longer than the healthy run and the fault explain (default: 15s)"
+    verdicts.add_argument("--slow-after", type=_parse_limit, default=15, metavar="TIME", help=how)
+    how = "report a stall or a hang if the library has not recovered after TIME (default: 120s)"
+    verdicts.add_argument("--stall-after", type=_parse_limit, default=120, metavar="TIME", help=how)
+    how = "fail also if the library reports an error and gives up after a temporary fault"
+    verdicts.add_argument("--strict", action="store_true", help=how)
     reports = parser.add_argument_group("reports")
-    how = "print the whole transcript of each finding, and the reason for each skip"
+    how = "print the whole transcript of each finding, each time to recover, and the reason for each skip"
     reports.add_argument("--verbose", action="store_true", help=how)
     vocabulary.add_json_or_file_option(reports, "the results (each of the scenarios has id, verdict, harm and reason)")
     files = {
@@ -216,7 +228,14 @@ def _add_client_command(commands: SubParsers) -> None:
     }
     for name, text in files.items():
         reports.add_argument(f"--{name}", type=Path, metavar="FILE", help=text)
-    keep_abbreviations(parser, "--start", "--budget")
+    keep_abbreviations(parser, "--start", "--budget", "--slow-after", "--stall-after", "--strict")
+
+
+def _parse_limit(word: str) -> float:
+    duration = parse_duration_with_days(word)
+    if duration is None or not SECOND <= duration <= HOUR:
+        raise argparse.ArgumentTypeError("must be a duration from 1s to 1h, such as 90s")
+    return duration / SECOND
 
 
 def _make_start_command(program: str) -> str:

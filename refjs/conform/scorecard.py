@@ -26,6 +26,7 @@ class Result(StrEnum):
     PASS = "pass"  # noqa: S105 (not a password)
     FAIL = "fail"
     EXCUSED = "excused"  # The baseline lists every failure.
+    GAVE_UP = "gave up"  # A client library stopped after temporary faults, but reported an error each time.
     AS_CONTROL = "same as control"  # Vectors fail, but none of them sets the server apart from the control.
     PARTIAL = "partly tested"  # Nothing failed, but too little ran for a pass.
     BLOCKED = "blocked"  # Nothing failed, but some vectors rely on an operation that is broken in another level.
@@ -40,6 +41,7 @@ _STYLES: Final = {
     Result.FAIL: "bold red",
     Result.MISSING: "bold red",
     Result.EXCUSED: "yellow",
+    Result.GAVE_UP: "yellow",
     Result.BLOCKED: "yellow",
     Result.AS_CONTROL: "yellow",
 }

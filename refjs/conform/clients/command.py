@@ -12,6 +12,7 @@ from rich.console import Console
 from refjs.conform import command as conform
 from refjs.conform.clients.reports import ClientReport
 from refjs.conform.clients.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
+from refjs.conform.clients.session import Limits
 from refjs.conform.clients.suite import Suite
 from refjs.conform.flags import write_markdown_and_badge
 from refjs.conform.redaction import redact_command
@@ -46,15 +47,20 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
         for each in scenarios if args.json != STANDARD_OUTPUT else ():
             console.print(f"{each.name:40} {each.title}", soft_wrap=True)
         return conform.MET
-    suite = Suite(_split_driver_command(args.driver), args.jobs, args.start)
+    limits = Limits(recovery=args.stall_after, margin=args.slow_after)
+    suite = Suite(_split_driver_command(args.driver), args.jobs, args.start, limits)
     raise_open_file_limit()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with Progress("Playing scenarios", len(scenarios) if args.budget is None else None, unit="scenarios") as progress:
         suite.on_outcome = progress.advance
         outcomes = suite.run_scenarios(scenarios, shrinks=is_random, budget=Budget(args.budget))
     server = ["--start", redact_command(args.start)] if args.start else []
-    again = ["refjs", "conform", "client", "--driver", args.driver, *server, "--verbose", "--scenario"]
-    report = ClientReport(suite.client, outcomes, excused, again)
+    options = ["--strict"] if args.strict else []
+    for flag, name in (("--stall-after", "recovery"), ("--slow-after", "margin")):
+        if getattr(limits, name) != getattr(Limits(), name):
+            options += [flag, f"{getattr(limits, name):g}s"]
+    again = ["refjs", "conform", "client", "--driver", args.driver, *server, *options, "--verbose", "--scenario"]
+    report = ClientReport(suite.client, outcomes, excused, again, reported=suite.reported, is_strict=args.strict)
     report.print_findings(console, verbose=args.verbose)
     write_markdown_and_badge(args, report.card)
     formats = report.format_junit, report.format_html, report.format_baseline

@@ -13,24 +13,41 @@ from typing import IO, Final, Literal, final
 import msgspec
 
 from refjs.conform.clients.record import FailedError, Harm, Transcript
-from refjs.conform.clients.scenarios import SuiteError
+from refjs.conform.clients.scenarios import SuiteError, Workload
 from refjs.explain.rules.phrases import printable
 from refjs.support.processes.supervisor import has_process_groups
 
 _LINE_MAX: Final = 4 << 20
 _EVENTS_MAX: Final = 10_000
 _ERROR_LINES: Final = 12
+_BASIC: Final = frozenset([
+    "connect", "flush", "drain", "close", "send", "request", "subscribe", "subscribe.work_ms", "publish",
+    "publish_many", "open_consumer", "open_bucket", "open_objects", "fetch", "fetch.batch", "consume", "consume.batch",
+    "consume.max_bytes", "consume.iterator", "consume.work_ms", "ordered", "ordered.batch", "ordered.iterator",
+    "ordered.start", "push", "ordered_push", "kv_watch", "kv_watch.updates_only", "stop", "drain_consumer", "kv_put",
+    "kv_create", "kv_update", "kv_update.revision", "kv_get", "object_get", "kv_keys", "kv_history", "object_put",
+])  # fmt: skip
+"""The operations and fields that every driver gets. A driver would silently ignore a field that it does not know."""
 
 
 @final
 class Event(msgspec.Struct, frozen=True):
     """One line from the driver. ``done``, ``failed`` and ``unsupported`` answer the current instruction."""
 
-    event: Literal["hello", "done", "failed", "unsupported", "message", "error", "notice", "end", "closed"]
+    event: Literal["hello", "done", "failed", "unsupported", "message", "ready", "error", "notice", "end", "closed"]
     data: str = ""
     kind: str = ""
     seqs: list[int] | None = None
     values: list[str] | None = None
+    supports: list[str] | None = None
+    reports: list[str] | None = None
+
+
+def list_extensions(workload: Workload) -> list[str]:
+    """Return the names that a driver must declare in ``supports`` to get the workload's instructions."""
+    steps = [step for step in workload.steps if step.op]
+    names = [name for step in steps for name in (step.op, *(f"{step.op}.{field}" for field in step.fields))]
+    return [name for name in dict.fromkeys(names) if name not in _BASIC and not name.endswith((".key", ".seq"))]
 
 
 @final

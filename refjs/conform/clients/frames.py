@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from typing import Final
 
 from refjs.conform.clients.scenarios import Effect, FrameKind
@@ -11,6 +12,7 @@ from refjs.control.rules import api_error_by_code
 from refjs.control.traffic import classify_inbound, classify_outbound
 from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.types.message import Message
+from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
 
@@ -32,7 +34,9 @@ def classify_client_message(message: Message) -> set[FrameKind]:
     subject, kind = message.subject, classify_inbound(message.subject).kind
     if subject.startswith(b"$JS.FC."):
         return {"flow_reply"}
-    if kind == "ack" or not message.reply:
+    if kind == "ack":
+        return {"ack"}
+    if not message.reply:
         return set()
     if kind != "api":
         return {"pull"} if kind == "pull" else {"request", "publish"}
@@ -54,6 +58,18 @@ def classify_server_message(message: MsgReceived, last_seq: int) -> set[FrameKin
     if message.reply:
         return {"delivery"}
     return {"reply", "created"} if b"consumer_create_response" in message.payload[:80] else {"reply"}
+
+
+def read_requested_seconds(request: Message, field: str) -> float:
+    """Return a duration in a pull request or a consumer's configuration, or 0."""
+    found = re.search(rb'"%b": ?(\d{1,18})' % field.encode(), request.payload())
+    return int(found[1]) / SECOND if found else 0
+
+
+def read_delivered_value(payload: bytes) -> str:
+    """Return the text by which a driver reports a delivery. For an object's metadata, it is the name."""
+    name = re.match(rb'\{"name": ?"(\w+)"', payload)
+    return (name[1] if name else payload[:16]).decode(errors="replace").strip()
 
 
 def build_error_response(effect: Effect, request: Message, stream: str) -> tuple[int, bytes] | None:

@@ -40,6 +40,11 @@ class Rule:
     seen: int = 0
     first_hit: float = 0
 
+    @property
+    def hits(self) -> int:
+        """How often the effect has applied. One that lasts for some time counts once."""
+        return max(0, min(self.seen - self.effect.skip, 1 if self.effect.seconds else self.effect.times))
+
     def count_frame_and_check_due(self) -> bool:
         """Count a frame of the rule's kind, and return whether the effect applies to it."""
         effect, now = self.effect, time.monotonic()
@@ -99,6 +104,10 @@ class Proxy:
         self.delivered: list[str] = []
         """The start of each message that was passed to the client."""
         self.last_seq = 0
+        self.frame_counts = Counter[FrameKind]()
+        self.heartbeat_seconds = 0.0
+        self.expiry_seconds = 0.0
+        """The longest heartbeat interval, and the longest expiry of a pull request, for which the client has asked."""
         self._server = server
         self._transcript = transcript
         self._fail = fail
@@ -184,6 +193,7 @@ class Proxy:
         """Record a frame, and return the effect that applies to it."""
         if frame.strip().upper() not in (b"PING", b"PONG"):
             self._transcript.add_line(source, b" ".join(frame[:600].split()))
+        self.frame_counts.update(kinds)
         for kind in kinds & _ATTEMPTS.keys():
             times = self._attempts.setdefault(kind, deque(maxlen=RETRIES_MAX))
             times.append(time.monotonic())
@@ -206,6 +216,12 @@ class Proxy:
             raise FailedError(Harm.PROTOCOL, f"The client sent `{printable(frame[:80].strip())}`{when}.")
         if isinstance(operation, Message):
             kinds = frames.classify_client_message(operation)
+            if kinds & {"pull", "create"}:
+                heartbeat, expiry = (
+                    frames.read_requested_seconds(operation, each) for each in ("idle_heartbeat", "expires")
+                )
+                self.heartbeat_seconds = max(self.heartbeat_seconds, heartbeat)
+                self.expiry_seconds = max(self.expiry_seconds, expiry)
         elif isinstance(operation, Subscribe):
             kinds, link.subscriptions[operation.sid] = {"subscribe"}, operation.subject
         elif isinstance(operation, Unsubscribe) and not operation.max_msgs:
@@ -243,7 +259,7 @@ class Proxy:
             if link.loses_deliveries and "message" in kinds and "reply" not in kinds:
                 return
             if "delivery" in kinds and isinstance(event, MsgReceived) and link.is_working:
-                self.delivered.append(event.payload[:16].decode(errors="replace").strip())
+                self.delivered.append(frames.read_delivered_value(event.payload))
                 self.reset_retry_counts()
             link.write_to_client(data)
 

@@ -1,4 +1,4 @@
-"""The scenarios of the client suite. Each is a workload with faults, and has a name such as ``consume/restart``."""
+"""The scenarios of the client suite, which are the product of workloads and faults, as in ``consume/restart``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from functools import cache
 from importlib.resources import files
-from typing import Final, Literal, NamedTuple, TypeAlias, final
+from typing import Any, Final, Literal, NamedTuple, TypeAlias, final
 
 import msgspec
 
@@ -15,14 +15,17 @@ from refjs.conform.command import UsageError
 from refjs.conform.levels import Level
 from refjs.core.types.rng import Rng
 
-Asset: TypeAlias = Literal["stream", "pull", "push", "bucket", "history", "objects"]
+Asset: TypeAlias = Literal["stream", "pull", "pinned", "push", "bucket", "history", "objects"]
 FrameKind: TypeAlias = Literal[
-    "connect", "subscribe", "request", "api", "create", "publish", "pull", "flow_reply",
+    "connect", "subscribe", "request", "api", "create", "publish", "pull", "ack", "flow_reply",
     "incoming", "info", "message", "reply", "created", "delivery", "last_delivery", "status", "flow_request",
 ]  # fmt: skip
 """The first line has the frames from the client. A frame can be of several kinds."""
 
-
+HEALTHY: Final = "none"
+"""The name of the fault that does nothing."""
+_RESTART_SECONDS: Final = 2
+_LOSING_ACTIONS: Final = ("drop", "delay", "repeat", "cut", "strand", "disconnect")
 _DESCRIPTIONS: Final = {
     "drop": "the frame above is lost",
     "delay": "the frame above arrives {seconds:g} s later",
@@ -40,6 +43,8 @@ _DESCRIPTIONS: Final = {
     "restart": "the server is killed, and starts again after 2 s",
     "step_down": "the leaders step down",
     "delete_consumers": "all consumers are deleted",
+    "unpin": "the client is unpinned",
+    "wait": "{seconds:g} s pass",
     "update_consumer": "the consumer is updated with {config}",
 }
 
@@ -55,7 +60,7 @@ class Effect(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     do: Literal[
         "drop", "delay", "repeat", "split", "cut", "strand", "status", "refuse",
         "disconnect", "silence", "pause", "lame_duck", "error",
-        "restart", "step_down", "delete_consumers", "update_consumer",
+        "restart", "step_down", "delete_consumers", "update_consumer", "unpin", "wait",
     ]  # fmt: skip
     on: FrameKind | None = None
     skip: int = 0
@@ -78,6 +83,14 @@ class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     effects: tuple[Effect, ...]
     permanent: bool = False
     servers: int = 1
+    hidden: bool = False
+    cause: str = ""
+    assets: tuple[Asset, ...] = ()
+
+    @property
+    def seconds(self) -> float:
+        """How long the fault lasts."""
+        return sum(_RESTART_SECONDS if each.do == "restart" else each.seconds for each in self.effects)
 
 
 @final
@@ -86,7 +99,10 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     op: str = ""
     fields: dict[str, str | int | bool] = {}
-    expect: Literal["", "any", "stored", "received", "drained", "value", "values", "conflict", "chunks", "object"] = ""
+    expect: Literal[
+        "", "any", "done", "later", "stored", "all_stored", "received", "drained", "value", "values", "names", "count",
+        "streams", "consumers", "conflict", "chunks", "object", "acked", "applied",
+    ] = ""  # fmt: skip
     do: str = ""
     count: int = 0
     size: int = 0
@@ -104,6 +120,11 @@ class Workload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     advice: str = ""
     exact: bool = False
 
+    @property
+    def receives_core_messages(self) -> bool:
+        """Whether the application reads a core subscription, to which nothing is ever sent again."""
+        return any(step.do == "await_subscription" for step in self.steps)
+
 
 @cache
 def read_faults() -> dict[str, Fault]:
@@ -114,10 +135,17 @@ def read_faults() -> dict[str, Fault]:
 @cache
 def read_workloads() -> dict[str, Workload]:
     """Return the workloads by name."""
-    return msgspec.convert(_load_toml_resource("workloads.toml"), dict[str, Workload])
+    entries = _load_toml_resource("workloads.toml")
+    for name, own in entries.items():
+        fields, base = own.pop("fields", {}), entries.get(own.pop("like", ""), {})
+        entry = entries[name] = base | own
+        entry["steps"] = [
+            step | {"fields": step.get("fields", {}) | fields.get(step.get("op"), {})} for step in entry["steps"]
+        ]
+    return msgspec.convert(entries, dict[str, Workload])
 
 
-def _load_toml_resource(name: str) -> object:
+def _load_toml_resource(name: str) -> dict[str, Any]:
     return tomllib.loads(files("refjs.conform.clients").joinpath(name).read_text("utf-8"))
 
 
@@ -148,20 +176,53 @@ class Scenario(NamedTuple):
         title = self.workload.title
         return " ".join([f"{title[0].upper()}{title[1:]}.", *(each.arises for each in self.faults)])
 
+    @property
+    def effects(self) -> list[Effect]:
+        """The effects of all faults."""
+        return [effect for fault in self.faults for effect in fault.effects]
+
+    @property
+    def healthy(self) -> Scenario:
+        """The same workload without a fault, which is the control."""
+        return Scenario(self.workload_name, (HEALTHY,))
+
+    @property
+    def is_default(self) -> bool:
+        """Whether a run without ``--scenario`` plays the workload with each of these faults."""
+        return {*self.fault_names} <= {HEALTHY, *self.workload.faults}
+
+    def find_obstacle(self) -> str:
+        """Return why no library could be judged in this scenario, or an empty string."""
+        workload = self.workload
+        if any(each.assets and workload.asset not in each.assets for each in self.faults):
+            return "the fault concerns a consumer or a bucket that the workload does not have"
+        for each in self.effects:
+            is_delivery = each.on == "message" or "delivery" in (each.on or "")
+            if workload.receives_core_messages and is_delivery and each.do in _LOSING_ACTIONS:
+                return "core NATS promises no delivery under this fault"
+            if workload.level is Level.CORE and each.do == "refuse":
+                return "core NATS does not interpret JetStream's errors"
+        return ""
+
+
+def list_all_scenarios() -> list[Scenario]:
+    """Return each workload with each fault under which it can be judged."""
+    product = (Scenario(workload, (fault,)) for workload in read_workloads() for fault in read_faults())
+    return [each for each in product if not each.find_obstacle()]
+
 
 def select_scenarios(patterns: Sequence[str]) -> list[Scenario]:
-    """Return the scenarios that match any pattern, or all. A name can also combine faults with ``+``."""
-    stored = [Scenario(name, (fault,)) for name, each in read_workloads().items() for fault in each.faults]
-    chosen: list[Scenario] = []
-    for pattern in patterns or ["*"]:
+    """Return the scenarios that match any pattern, or else the default ones. A name can combine faults with ``+``."""
+    product = list_all_scenarios()
+    chosen = [] if patterns else [each for each in product if each.is_default]
+    for pattern in patterns:
         workload, _, faults = pattern.partition("/")
-        combined = Scenario(workload, tuple(faults.split("+")))
-        if all(Scenario(workload, (each,)) in stored for each in combined.fault_names):
-            chosen.append(combined)
-        elif found := [each for each in stored if fnmatchcase(each.name, pattern) or each.workload_name == pattern]:
+        if workload in read_workloads() and {*faults.split("+")} <= read_faults().keys():
+            chosen.append(Scenario(workload, tuple(faults.split("+"))))
+        elif found := [each for each in product if fnmatchcase(each.name, pattern) or each.workload_name == pattern]:
             chosen += found
         else:
-            raise SuiteError(f"No scenario matches {pattern!r}; --list shows their names.")
+            raise SuiteError(f"No scenario matches {pattern!r}; --list --scenario '*' shows their names.")
     return list(dict.fromkeys(chosen))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, suppress
@@ -36,6 +37,8 @@ _DURABLE: Final = {
     "ack_wait": 4 * SECOND,
 }
 _PUSH: Final = {"deliver_subject": "deliveries", "flow_control": True, "idle_heartbeat": SECOND}
+_PINNED: Final = {"priority_groups": ["A"], "priority_policy": "pinned_client", "priority_timeout": 6 * SECOND}
+_CONSUMERS: Final[dict[Asset, Mapping[str, object]]] = {"pull": {}, "pinned": _PINNED, "push": _PUSH}
 _TEMPORARY: Final = (10005, 10008, 10158)
 _ATTEMPTS: Final = 60
 
@@ -54,8 +57,8 @@ class Server:
     async def create_stream_and_consumer(self) -> None:
         """Create the stream, and the durable consumer if the workload has one."""
         await self.call_api("STREAM.CREATE.{}", self._config)
-        if self._asset in ("pull", "push"):
-            await self.update_consumer(_PUSH if self._asset == "push" else {})
+        if self._asset in _CONSUMERS:
+            await self.update_consumer(_CONSUMERS[self._asset])
 
     async def update_consumer(self, settings: Mapping[str, object]) -> None:
         """Give the durable consumer its usual configuration and ``settings``."""
@@ -71,6 +74,10 @@ class Server:
         for each in await self.list_consumers():
             await self.call_api(f"CONSUMER.DELETE.{{}}.{each['name']}")
 
+    async def unpin(self) -> None:
+        """Take the priority group from its pinned client."""
+        await self.call_api(f"CONSUMER.UNPIN.{{}}.{CONSUMER}", {"group": "A"})
+
     async def step_down(self) -> None:
         """Make the leaders of the consumers and of the stream step down."""
         for each in await self.list_consumers():
@@ -78,11 +85,14 @@ class Server:
         await self.call_api("STREAM.LEADER.STEPDOWN.{}")
 
     async def publish_test_values(self, values: Sequence[str], size: int) -> None:
-        """Store values in order, each padded with spaces to ``size``. In a bucket, a value is also its key."""
+        """Store values in order, each padded with spaces to ``size``. A value also names its key or its object."""
         for value in values:
             subject = {"bucket": f"$KV.B.{value}", "history": "$KV.B.key"}.get(self._asset, SUBJECT)
-            block = f"NATS/1.0\r\nNats-Msg-Id: {value}\r\n\r\n".encode()
-            await self._request_with_retries(client.hpub(subject.encode(), block, value.ljust(size).encode(), b"suite"))
+            block, body = f"NATS/1.0\r\nNats-Msg-Id: {value}\r\n\r\n".encode(), value.ljust(size)
+            if self._asset == "objects":
+                subject = f"$O.B.M.{base64.urlsafe_b64encode(value.encode()).decode()}"
+                body = json.dumps({"name": value, "bucket": BUCKET, "nuid": value, "size": 0, "chunks": 0})
+            await self._request_with_retries(client.hpub(subject.encode(), block, body.encode(), b"suite"))
 
     async def call_api(self, endpoint: str, request: Mapping[str, object] | None = None) -> Json:
         """Send an API request, and return the response. ``{}`` in ``endpoint`` stands for the stream."""

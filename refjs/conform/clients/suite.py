@@ -5,18 +5,18 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import combinations
 from typing import Final, NamedTuple, final
 
-from refjs.conform.clients.driver import Driver, start_driver
-from refjs.conform.clients.record import FailedError, Harm, ReportedError, SkippedError, Transcript
+from refjs.conform.clients.driver import Driver, Event, list_extensions, start_driver
+from refjs.conform.clients.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
 from refjs.conform.clients.scenarios import Scenario, SuiteError
 from refjs.conform.clients.servers import start_server_processes, start_test_server
-from refjs.conform.clients.session import Limits, Session
+from refjs.conform.clients.session import NO_FRAME, Control, Limits, Session
 from refjs.conform.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
@@ -25,12 +25,13 @@ from refjs.support.budget import Budget
 
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""
+_HELLO_SECONDS: Final = 40
 _ADMISSION_SECONDS: Final = 0.05
 """The pause in which a new scenario takes its place, before the next one asks for room."""
 
 
 class Outcome(NamedTuple):
-    """The verdict on one scenario. ``reason`` describes a failure, a skip, or an error that the library reported."""
+    """The verdict on one scenario. ``reason`` describes a harm, a skip, or an error that the library reported."""
 
     scenario: Scenario
     verdict: Verdict
@@ -38,6 +39,15 @@ class Outcome(NamedTuple):
     reason: str
     seconds: float
     transcript: list[str]
+    recovery: Recovery | None = None
+    control: Control | None = None
+    """The healthy run of the workload, if it passed."""
+
+    @property
+    def label(self) -> str:
+        """The verdict in the reports, in which ``slow`` and ``gave up`` stand apart from the other harms."""
+        is_apart = self.verdict is Verdict.FAILED and self.harm in (Harm.SLOW, Harm.GAVE_UP)
+        return str(self.harm if is_apart else self.verdict)
 
 
 @final
@@ -53,6 +63,8 @@ class Suite:
     on_outcome: Callable[[], None] = lambda: None
     client: str = ""
     """The name and version that the driver has announced."""
+    reported: set[str] = field(default_factory=set)
+    """The events and the kinds of error that the driver has declared or printed."""
 
     def run_scenarios(
         self, scenarios: Sequence[Scenario], *, shrinks: bool = False, budget: Budget | None = None
@@ -82,13 +94,15 @@ class Suite:
         self._starting = asyncio.Semaphore((os.cpu_count() or 1) + 1)
         try:
             async with start_driver(self.command, Transcript()) as driver:
-                self.client = await self._read_driver_hello(driver)
+                self._hello = await self._read_driver_hello(driver)
         except FailedError as error:
             raise SuiteError(str(error)) from None
+        self.client = printable(self._hello.data) or "the client"
+        self.reported.update(self._hello.reports or ())
 
         def play(scenario: Scenario) -> asyncio.Task[Outcome]:
             if scenario not in plays:
-                plays[scenario] = group.create_task(self._run_one_scenario(scenario))
+                plays[scenario] = group.create_task(self._run_after_control(scenario, play))
             return plays[scenario]
 
         async def play_and_shrink(scenario: Scenario) -> Outcome:
@@ -106,29 +120,45 @@ class Suite:
                 for scenario in budget.limit(dict.fromkeys(scenarios)):
                     tasks.append(group.create_task(play_and_shrink(scenario)))
                     await asyncio.sleep(_ADMISSION_SECONDS)
+                    while len(unfinished := [each for each in tasks if not each.done()]) >= self.jobs:
+                        await asyncio.wait(unfinished, return_when=asyncio.FIRST_COMPLETED)
                     async with self._running, self._starting:
                         pass  # The budget is checked when there is room for the next scenario.
             else:
-                # The last workloads wait longest for heartbeats, so they start first.
-                tasks = [group.create_task(play_and_shrink(each)) for each in reversed(scenarios)][::-1]
+                tasks = [group.create_task(play_and_shrink(each)) for each in scenarios]
         return list({each.result().scenario: each.result() for each in tasks}.values())
 
-    async def _read_driver_hello(self, driver: Driver) -> str:
+    async def _read_driver_hello(self, driver: Driver) -> Event:
         try:
-            event = await asyncio.wait_for(driver.read_event(), self.limits.recovery)
+            event = await asyncio.wait_for(driver.read_event(), _HELLO_SECONDS)
         except TimeoutError:
             advice = "print the event hello first, and flush each line"
-            raise FailedError(
-                Harm.DRIVER, f"The driver printed nothing for {self.limits.recovery:g} s; {advice}."
-            ) from None
+            raise FailedError(Harm.DRIVER, f"The driver printed nothing for {_HELLO_SECONDS} s; {advice}.") from None
         if event.event != "hello":
             raise FailedError(Harm.DRIVER, "The driver's first event must be hello.")
-        return printable(event.data) or "the client"
+        return event
 
-    async def _run_one_scenario(self, scenario: Scenario) -> Outcome:
+    async def _run_after_control(self, scenario: Scenario, play: Callable[[Scenario], Awaitable[Outcome]]) -> Outcome:
+        """Play a scenario after the healthy run of its workload, unless it is clear that it would test nothing."""
+        lacking = [each for each in list_extensions(scenario.workload) if each not in (self._hello.supports or ())]
+        reason, control = scenario.find_obstacle(), None
+        if lacking:
+            reason = f"the driver does not support `{lacking[0]}`"
+        elif any(each.servers > 1 for each in scenario.faults) and "{config" not in (self.start or "{config}"):
+            reason = "a cluster needs {config} in the start command"
+        if not reason and scenario.effects:
+            healthy = await play(scenario.healthy)
+            control = healthy.control
+            if healthy.verdict is Verdict.SKIPPED:
+                reason = healthy.reason
+            elif control is not None and not scenario.is_default and not control.offers_frames(scenario):
+                reason = NO_FRAME
+        if reason:
+            return Outcome(scenario, Verdict.SKIPPED, None, reason, 0, [])
+        return await self._run_one_scenario(scenario, control)
+
+    async def _run_one_scenario(self, scenario: Scenario, control: Control | None) -> Outcome:
         size = max(each.servers for each in scenario.faults)
-        if size > 1 and self.start is not None and "{config" not in self.start:
-            return Outcome(scenario, Verdict.SKIPPED, None, "a cluster needs {config} in the start command", 0, [])
         async with self._running, AsyncExitStack() as stack:
             await self._starting.acquire()
             starting = stack.enter_context(ExitStack())
@@ -138,16 +168,20 @@ class Suite:
             began, transcript = time.monotonic(), Transcript()
             driver = await stack.enter_async_context(start_driver(self.command, transcript))
             verdict, harm, reason = Verdict.PASSED, None, ""
+            session = Session(scenario, server, driver, transcript, self.limits)
             try:
-                await self._read_driver_hello(driver)
+                session.hello, session.control = await self._read_driver_hello(driver), control
                 asyncio.get_running_loop().call_later(_STARTING_SECONDS, starting.close)
-                reason = await Session(scenario, server, driver, transcript, self.limits).run_scenario_steps(
-                    starting.close
-                )
+                await session.run_scenario_steps(starting.close)
             except FailedError as error:
                 verdict, harm, reason = Verdict.FAILED, error.harm, str(error)
             except SkippedError as error:
-                verdict, reason = Verdict.SKIPPED, str(error)
+                verdict, reason, session.recovery = Verdict.SKIPPED, str(error), None
             except ReportedError as error:
                 reason = f"the library reported: {error}"
-            return Outcome(scenario, verdict, harm, reason, time.monotonic() - began, transcript.list_lines())
+                if not any(each.permanent for each in scenario.faults):
+                    verdict, harm = Verdict.FAILED, Harm.GAVE_UP
+                    reason = f"The library stopped after a temporary fault, and reported: {error}."
+            self.reported |= session.reported
+            seconds, lines = time.monotonic() - began, transcript.list_lines()
+            return Outcome(scenario, verdict, harm, reason, seconds, lines, session.recovery, session.control)
