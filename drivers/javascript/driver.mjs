@@ -178,7 +178,7 @@ const operations = {
 let supports = `reconnect drain_subscription ack stream_info get_message list_streams list_consumers create_consumer
   delete_consumer purge_stream kv_delete kv_purge object_delete object_list object_watch subscribe.queue subscribe.max_messages
   fetch.expires_ms fetch.heartbeat_ms fetch.max_bytes fetch.keep kv_watch.history kv_watch.start ordered_push.heartbeat_ms
-  ordered_push.new_only`;
+  ordered_push.new_only kv_watch.iterator`;
 
 if (isV2) {
   supports += " serve"; // Version 3 has services in a package of their own.

@@ -18,6 +18,7 @@ SUPPORTS = """
     create_consumer delete_consumer purge_stream kv_delete kv_purge object_delete object_list object_watch
     connect.max_pending subscribe.iterator subscribe.queue subscribe.max_messages push.iterator ordered_push.iterator
     ordered_push.heartbeat_ms ordered_push.new_only fetch.expires_ms fetch.heartbeat_ms fetch.keep kv_watch.history
+    kv_watch.iterator
 """
 
 

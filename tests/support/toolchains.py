@@ -189,7 +189,9 @@ def build_driver(language: str) -> list[str]:
         run_build("javac", "-cp", path, "-d", "driver", str(source / "Driver.java"), cwd=home)
         return [*_JAVA, "-cp", path, "Driver"]
     if language == "javascript":
-        return ["node", str(shutil.copy(source / "driver.mjs", home))]
+        home = shutil.copytree(source, home / "driver", dirs_exist_ok=True)
+        run_build("npm", "install", "--no-audit", "--no-fund", "--silent", cwd=home)
+        return ["node", str(home / "driver.mjs")]
     return [sys.executable, str(source / "driver.py")]
 
 

@@ -112,6 +112,8 @@ class Proxy:
         self._transcript = transcript
         self._fail = fail
         self._paused_until = 0.0
+        self._instructed = 0
+        """The requests that the suite has asked for and has not seen yet. They arrive at once after an outage."""
         self._attempts: dict[str, deque[float]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -138,8 +140,14 @@ class Proxy:
         """Return the subjects to which the client subscribes on working connections."""
         return [subject for link in self.links if link.is_working for subject in link.subscriptions.values()]
 
-    def reset_retry_counts(self) -> None:
+    @property
+    def is_paused(self) -> bool:
+        """Whether frames are held back, or were a moment ago, so that the links may not be what they seem."""
+        return time.monotonic() < self._paused_until + 1
+
+    def reset_retry_counts(self, instructed: int = 0) -> None:
         """Start counting retries again, because the client has a new reason to send requests."""
+        self._instructed += instructed
         self._attempts.clear()
 
     async def inject_connection_fault(self, effect: Effect, links: list[Link]) -> None:
@@ -194,7 +202,9 @@ class Proxy:
         if frame.strip().upper() not in (b"PING", b"PONG"):
             self._transcript.add_line(source, b" ".join(frame[:600].split()))
         self.frame_counts.update(kinds)
-        for kind in kinds & _ATTEMPTS.keys():
+        is_instructed = self._instructed > 0 and bool(kinds & {"request", "pull"})
+        self._instructed -= is_instructed
+        for kind in () if is_instructed else kinds & _ATTEMPTS.keys():
             times = self._attempts.setdefault(kind, deque(maxlen=RETRIES_MAX))
             times.append(time.monotonic())
             if len(times) == RETRIES_MAX and (seconds := times[-1] - times[0]) < RETRY_SECONDS:

@@ -232,7 +232,7 @@ class Session:
         instruction: dict[str, object] = {"op": step.op, **fields, **step.fields}
         if step.op == "fetch" and "expires_ms" in step.fields and (missing := self._app.list_missing_messages()):
             instruction["batch"] = len(missing)  # A larger batch would wait until it expires.
-        self._proxy.reset_retry_counts()
+        self._proxy.reset_retry_counts(len(values) or 1)
         self._driver.send_instruction(instruction)
         self._pending = step
 
@@ -304,7 +304,7 @@ class Session:
             "receive": self._wait_for_all_messages,
             "wait": lambda: self._wait_until(lambda: False, step.count),
             "await_subscription": lambda: self._wait_until_or_fail(
-                "subscribed", lambda: SUBJECT.encode() in proxy.list_subscribed_subjects()
+                "subscribed", lambda: not proxy.is_paused and SUBJECT.encode() in proxy.list_subscribed_subjects()
             ),
             "await_reconnect": lambda: self._wait_until_or_fail("reconnected", lambda: proxy.links[1:] or not closes),
             "await_ready": self._wait_for_initial_values,
@@ -365,9 +365,7 @@ class Session:
             if not await self._wait_until(app.has_all_messages, self._limits.recovery):
                 if app.is_fault_permanent and app.has_event("notice") and self.hello.reports is None:
                     # Such a driver may predate the rule that an operation's error is never a notice.
-                    raise SkippedError(
-                        "the driver reports a permanent error only as a `notice`"
-                    )
+                    raise SkippedError("the driver reports a permanent error only as a `notice`")
                 raise self._build_stall_error()
         except ReportedError:
             await self._wait_until(lambda: False, self._limits.cleanup / 4)  # An error does not excuse busy retries.

@@ -15,7 +15,11 @@ DEFECT, emit = sys.argv[1], driver.emit
 
 
 def emit_wrongly(event: str, data: Any = "", **fields: Any) -> None:  # noqa: ANN401
-    if event != "message" or data != (b"m2" if DEFECT == "skips" else b"m3"):
+    if DEFECT == "declares-nothing":  # Such were all drivers before the protocol had extensions.
+        emit(event, data, **{name: each for name, each in fields.items() if name in ("seqs", "values")})
+    elif DEFECT in ("dawdles", "quits") and data == b"m6" and BrokenDriver.current.nc.stats["reconnects"]:
+        asyncio.get_running_loop().call_later(3, emit, event, data) if DEFECT == "dawdles" else quit_with_error()
+    elif event != "message" or data != (b"m2" if DEFECT == "skips" else b"m3"):
         emit(event, data, **fields)
     elif DEFECT in ("ends", "repeats", "invents"):
         emit(*{"ends": ("end",), "repeats": (event, b"m1"), "invents": (event, b"<b>\x1b[2J")}[DEFECT])
@@ -28,7 +32,17 @@ def emit_wrongly(event: str, data: Any = "", **fields: Any) -> None:  # noqa: AN
         emit(event, data)
 
 
+def quit_with_error() -> None:
+    emit("error", "too many reconnects")
+    emit("end")
+
+
 class BrokenDriver(driver.Driver):
+    current: BrokenDriver
+
+    def __init__(self) -> None:
+        BrokenDriver.current = self
+
     async def stop(self, **fields: object) -> None:
         if DEFECT == "hangs":
             await asyncio.Event().wait()

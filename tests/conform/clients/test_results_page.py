@@ -1,22 +1,45 @@
-"""The matrix of the official clients. ``python -m tests.conform.clients.test_results_page`` prints it."""
+"""The findings in the official clients. ``python -m tests.conform.clients.test_results_page`` prints their table."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
 
+from refjs.conform.clients.findings import group_by_cause
+from refjs.conform.clients.record import Harm
 from refjs.conform.clients.scenarios import select_scenarios
+from refjs.conform.clients.suite import Outcome
+from refjs.conform.run import Verdict
 
 ROOT = Path(__file__).parents[3]
-CLIENTS = {"go": "nats.go", "javascript": "nats.js", "python": "nats-py", "java": "jnats", "rust": "async-nats"}
+CLIENTS = {
+    "go/baseline.json": "nats.go",
+    "go/baseline-legacy.json": "nats.go (older API)",
+    "javascript/baseline.json": "nats.js",
+    "javascript/baseline-legacy.json": "nats.js 2 (older API)",
+    "python/baseline.json": "nats-py",
+    "java/baseline.json": "jnats",
+    "rust/baseline.json": "async-nats",
+}
 
 
 def format_matrix() -> str:
-    baselines = [json.loads((ROOT / "drivers" / each / "baseline.json").read_text()) for each in CLIENTS]
-    failed = select_scenarios([name for each in baselines for name in each])
-    rows = [["Scenario", *CLIENTS.values()], ["---"] * (1 + len(CLIENTS))]
-    names = [each.name for each in select_scenarios([]) if each in failed]
-    rows += [[f"`{name}`", *(each.get(name, "").partition(":")[0] for each in baselines)] for name in names]
+    """Return one row for each harm and cause, with the number of scenarios in each library."""
+    found: dict[str, dict[str, list[Outcome]]] = {}
+    for path, client in CLIENTS.items():
+        baseline = json.loads((ROOT / "drivers" / path).read_text())
+        outcomes = [
+            Outcome(scenario, Verdict.FAILED, Harm(baseline[scenario.name].partition(":")[0]), "", 0, [])
+            for scenario in (select_scenarios(list(baseline)) if baseline else [])
+        ]
+        for finding in group_by_cause(outcomes):
+            found.setdefault(finding.title, {})[client] = finding.outcomes
+    rows = [["Finding", "Example", "Libraries, and their numbers of scenarios"], ["---"] * 3]
+    for title, clients in sorted(
+        found.items(), key=lambda pair: list(Harm).index(next(iter(pair[1].values()))[0].harm)
+    ):
+        example = next(iter(clients.values()))[0].scenario.name
+        rows.append([title, f"`{example}`", ", ".join(f"{name}: {len(each)}" for name, each in clients.items())])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 

@@ -15,14 +15,15 @@ from hypothesis import strategies as st
 
 from refjs.cli.main import main
 from refjs.conform.clients import frames
-from refjs.conform.clients.driver import Event
+from refjs.conform.clients.driver import Event, list_extensions
 from refjs.conform.clients.judge import Application
 from refjs.conform.clients.record import FailedError, Harm, ReportedError
 from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
 from refjs.conform.clients.session import Limits
 from refjs.conform.clients.suite import Suite
 from refjs.support.budget import Budget
-from tests.support.toolchains import LANGUAGES, build_driver
+from tests.conform.clients.test_results_page import CLIENTS
+from tests.support.toolchains import build_driver
 
 ROOT = Path(__file__).parents[3]
 BROKEN = [sys.executable, str(Path(__file__).with_name("broken_driver.py"))]
@@ -32,6 +33,8 @@ DEFECTS = {
     "repeats": (Harm.DISORDER, "got m1 twice"),
     "invents": (Harm.WRONG_RESULT, "had not asked"),
     "stalls": (Harm.STALL, "m3 had not arrived"),
+    "dawdles": (Harm.SLOW, "s without a fault; no heartbeat"),
+    "quits": (Harm.GAVE_UP, "reported: too many reconnects"),
     "ends": (Harm.SILENT_END, "ended before m3"),
     "hangs": (Harm.HANG, "stop had neither succeeded nor failed"),
     "spins": (Harm.BUSY_RETRY, "made 30 requests"),
@@ -52,13 +55,16 @@ def conform(*words: object) -> int:
 
 
 def test_list_has_one_line_for_each_scenario_and_uses_every_fault(capsys: pytest.CaptureFixture[str]) -> None:
-    """The manual describes every operation and every harm."""
-    assert conform("--list") == 0
+    """The manual describes every operation, every extension and every harm."""
+    assert conform("--list", "--scenario=*") == 0
     names = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
     assert len(set(names)) == len(names) >= 60
     assert {name.partition("/")[2] for name in names} == read_faults().keys()
-    page = (ROOT / "docs/test-an-implementation/clients.md").read_text()
+    page = "".join(
+        (ROOT / f"docs/test-an-implementation/{each}.md").read_text() for each in ("clients", "client-drivers")
+    )
     operations = {step.op for each in read_workloads().values() for step in each.steps if step.op}
+    operations |= {name for each in read_workloads().values() for name in list_extensions(each)}
     assert [each for each in (*operations, *Harm) if f"`{each}`" not in page] == []
     assert {harm for harm, _ in DEFECTS.values()} == set(Harm)
 
@@ -68,7 +74,8 @@ def test_list_has_one_line_for_each_scenario_and_uses_every_fault(capsys: pytest
 def test_defect_fails_with_its_own_harm(defect: str) -> None:
     """Another scenario of the same run is not affected."""
     scenarios = select_scenarios(["subscribe/disconnect", "connect/none"])
-    failed, other = Suite([*BROKEN, defect], 2, limits=SHORT).run_scenarios(scenarios)
+    limits = SHORT._replace(recovery=10, margin=1) if defect == "dawdles" else SHORT
+    failed, other = Suite([*BROKEN, defect], 2, limits=limits).run_scenarios(scenarios)
     assert (failed.harm, other.verdict) == (DEFECTS[defect][0], "passed")
     assert DEFECTS[defect][1] in failed.reason
 
@@ -77,15 +84,51 @@ def test_defect_fails_with_its_own_harm(defect: str) -> None:
 def test_nats_py_passes_the_quick_scenarios() -> None:
     """They have every kind of step and of effect."""
     quick = [
-        "request",
+        *(f"request/{each}" for each in read_workloads()["request"].faults),
         "drain/none",
         "close/closed*",
         "buffer/closed*",
-        "subscribe/[ls][atp]*",
-        "publish/[orl][ve][eas]*",
+        *(f"subscribe/{each}" for each in ("lame-duck", "stale-connection", "split-frames")),
+        *(f"publish/{each}" for each in ("overloaded-stream", "repeated-reply", "refused-publish", "leader-change")),
+    ]
+    quick += [
+        "ack/lost-ack",
+        "consumer-create/lost-reply",
+        "kv-watch-ready/none",
+        "kv-watch-stop/none",
+        "next-long/none",
     ]
     quick += ["fetch/deleted*", "push-large/*reply", "kv-keys/none", "kv-update/con*", "object-put/none"]
     assert conform("--driver", shlex.join(build_driver("python")), *(f"--scenario={each}" for each in quick)) == 0
+
+
+@pytest.mark.long
+def test_driver_that_declares_nothing_gets_no_extension() -> None:
+    """Neither a field that it would ignore nor a check that it cannot trigger counts as passed."""
+    scenarios = select_scenarios(["kv-update/none", "kv-update/conflict-in-flight", "subscribe-queue/none"])
+    outcomes = Suite([*BROKEN, "declares-nothing"], 2, limits=SHORT).run_scenarios(scenarios)
+    assert [(each.label, each.reason) for each in outcomes] == [
+        ("passed", ""),
+        ("skipped", "the driver does not report `conflict`"),
+        ("skipped", "the driver does not support `subscribe.queue`"),
+    ]
+
+
+@pytest.mark.long
+def test_options_set_the_limits_for_slow_and_for_stall(tmp_path: Path) -> None:
+    """The finding's command keeps the option."""
+    options = [
+        "--driver",
+        shlex.join([*BROKEN, "dawdles"]),
+        "--scenario=subscribe/disconnect",
+        "--json",
+        tmp_path / "j",
+    ]
+    for option, verdict, harm in (("--slow-after", "slow", "slow"), ("--stall-after", "failed", "stall")):
+        assert conform(*options, option, "2s") == 1
+        (finding,) = json.loads((tmp_path / "j").read_text())["scenarios"]
+        assert (finding["verdict"], finding["harm"]) == (verdict, harm)
+        assert f"{option} 2s" in finding["command"]
 
 
 @pytest.mark.long
@@ -114,7 +157,7 @@ def test_reports_show_the_finding_and_a_baseline_excuses_it(tmp_path: Path, caps
     (finding,) = json.loads(files["json"].read_text())["scenarios"]
     assert any("client SUB orders" in line for line in finding["transcript"])
     assert ET.parse(files["junit"]).find(".//failure").get("type") == "wrong result"
-    assert "`&lt;b&gt;" in files["html"].read_text()
+    assert "<code>&lt;b&gt;" in files["html"].read_text()
     assert "0 of 1 applicable scenarios" in files["markdown"].read_text()
     assert "\x1b" not in capsys.readouterr().out
     assert main([*shlex.split(finding["command"])[1:], "--baseline", str(files["write-baseline"])]) == 0
@@ -180,8 +223,8 @@ def test_bad_input_gets_one_sentence(words: list[str], sentence: str, capsys: py
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("language", LANGUAGES)
-def test_official_client_fails_only_the_scenarios_of_its_baseline(language: str) -> None:
+@pytest.mark.parametrize("path", CLIENTS)
+def test_official_client_fails_only_the_scenarios_of_its_baseline(path: str) -> None:
     """The page of results is generated from the same baselines."""
-    baseline = ROOT / "drivers" / language / "baseline.json"
-    assert conform("--driver", shlex.join(build_driver(language)), "--baseline", baseline) == 0
+    command = [*build_driver(path.partition("/")[0]), *(["legacy"] if "legacy" in path else [])]
+    assert conform("--driver", shlex.join(command), "--baseline", ROOT / "drivers" / path) == 0
