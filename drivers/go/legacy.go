@@ -125,6 +125,12 @@ func (a *legacyAPI) perform(ctx context.Context, in instruction, result *event) 
 		for _, value := range in.Values {
 			futures = append(futures, must(a.js.PublishAsync(in.Subject, []byte(value))))
 		}
+		if in.Settle {
+			ctx = context.Background()
+		}
+		if in.Complete {
+			<-a.js.PublishAsyncComplete()
+		}
 		for _, future := range futures {
 			seq := -1
 			select {

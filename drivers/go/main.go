@@ -20,7 +20,8 @@ const timeout = 2 * time.Second
 
 const extensions = `reconnect serve drain_subscription publish_complete ack stream_info get_message list_streams
 	list_consumers create_consumer delete_consumer purge_stream kv_delete kv_purge object_delete object_list object_watch
-	connect.max_pending subscribe.iterator subscribe.queue subscribe.max_messages fetch.expires_ms fetch.heartbeat_ms
+	connect.max_pending publish_many.settle publish_many.complete
+	subscribe.iterator subscribe.queue subscribe.max_messages fetch.expires_ms fetch.heartbeat_ms
 	fetch.max_bytes fetch.keep kv_keys.iterator kv_watch.iterator kv_watch.history `
 
 type instruction struct {
@@ -30,6 +31,7 @@ type instruction struct {
 	Batch                   int
 	Start, Revision, Seq    uint64
 	Iterator, Keep, History bool
+	Settle, Complete        bool
 	MaxBytes                int  `json:"max_bytes"`
 	MaxMessages             int  `json:"max_messages"`
 	MaxPending              int  `json:"max_pending"`

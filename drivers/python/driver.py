@@ -18,7 +18,7 @@ SUPPORTS = """
     create_consumer delete_consumer purge_stream kv_delete kv_purge object_delete object_list object_watch
     connect.max_pending subscribe.iterator subscribe.queue subscribe.max_messages push.iterator ordered_push.iterator
     ordered_push.heartbeat_ms ordered_push.new_only fetch.expires_ms fetch.heartbeat_ms fetch.keep kv_watch.history
-    kv_watch.iterator
+    kv_watch.iterator publish_many.settle publish_many.complete
 """
 
 
@@ -123,11 +123,13 @@ class Driver:
     async def publish(self, subject, data, **_):
         return {"seqs": [(await self.js.publish(subject, data.encode(), headers={"Nats-Msg-Id": data})).seq]}
 
-    async def publish_many(self, subject, values, **_):
+    async def publish_many(self, subject, values, *, settle=False, complete=False, **_):
         acks = []
         for each in values:
             future = await self.js.publish_async(subject, each.encode(), wait_stall=2)
-            acks.append(asyncio.ensure_future(asyncio.wait_for(future, 2)))
+            acks.append(future if settle else asyncio.ensure_future(asyncio.wait_for(future, 2)))
+        if complete:
+            await self.js.publish_async_completed()
         acks = await asyncio.gather(*acks, return_exceptions=True)
         return {"seqs": [-1 if isinstance(each, BaseException) else each.seq for each in acks]}
 

@@ -17,7 +17,7 @@ from refjs.conform.clients.scenarios import Effect, FrameKind
 from refjs.conform.clients.servers import HOST, Server
 from refjs.core.subject.grammar import matches
 from refjs.core.types.message import Message
-from refjs.core.wire import encode
+from refjs.core.wire import encode, headers
 from refjs.core.wire.client import ClientParser, InfoReceived, MsgReceived
 from refjs.core.wire.operations import Connect, Subscribe, Unsubscribe, Violation
 from refjs.core.wire.parser import Parser
@@ -66,6 +66,8 @@ class Link:
         self.limits: dict[bytes, int] = {}
         """The number of messages after which a subscription ends by itself."""
         self._counts = Counter[bytes]()
+        self.unanswered_pulls: dict[bytes, float] = {}
+        """The time at which each pull request expires, by its reply subject."""
         self.info: dict[str, object] = {}
         self.parser = Parser()
         self.has_logged_in = False
@@ -82,6 +84,11 @@ class Link:
         self._counts[sid] += 1
         if 0 < self.limits.get(sid, 0) <= self._counts[sid]:
             self.subscriptions.pop(sid, None)
+
+    def forget_answered_pulls(self, sid: bytes) -> None:
+        """Forget the pull requests to which a status or a delivery on this subscription may belong."""
+        pattern = self.subscriptions.get(sid, b">")
+        self.unanswered_pulls = {k: v for k, v in self.unanswered_pulls.items() if not matches(pattern, k)}
 
     def write_to_client(self, data: bytes) -> None:
         """Send data, unless the link has failed."""
@@ -139,6 +146,16 @@ class Proxy:
     def list_subscribed_subjects(self) -> list[bytes]:
         """Return the subjects to which the client subscribes on working connections."""
         return [subject for link in self.links if link.is_working for subject in link.subscriptions.values()]
+
+    def measure_open_pulls(self) -> float:
+        """Return for how many more seconds an unanswered pull request can take messages for the client."""
+        ends = [
+            end
+            for link in self.links
+            for reply, end in link.unanswered_pulls.items()
+            if link.is_working and any(matches(subject, reply) for subject in link.subscriptions.values())
+        ]
+        return max(ends, default=0) - time.monotonic()
 
     @property
     def is_paused(self) -> bool:
@@ -242,6 +259,9 @@ class Proxy:
             kinds = {"connect"}
         effect = self._record_frame_and_pick_fault("client", frame, kinds)
         if effect is None:
+            if "pull" in kinds and isinstance(operation, Message):
+                expiry = frames.read_requested_seconds(operation, "expires")
+                link.unanswered_pulls[operation.reply] = time.monotonic() + expiry
             link.to_server.write(frame)
             await link.to_server.drain()
         elif effect.do in ("status", "refuse") and isinstance(operation, Message):
@@ -264,6 +284,8 @@ class Proxy:
         elif isinstance(event, MsgReceived):
             kinds |= {"message", *frames.classify_server_message(event, self.last_seq)}
             link.count_toward_auto_unsub(event.sid)
+            if not headers.status_text(event.headers).startswith(b"100"):
+                link.forget_answered_pulls(event.sid)
 
         def deliver(data: bytes) -> None:
             if link.loses_deliveries and "message" in kinds and "reply" not in kinds:

@@ -42,6 +42,7 @@ _DESCRIPTIONS: Final = {
     "error": "the server sends -ERR '{text}', and closes the connection",
     "restart": "the server is killed, and starts again after 2 s",
     "step_down": "the leaders step down",
+    "step_down_consumers": "the consumers' leaders step down",
     "delete_consumers": "all consumers are deleted",
     "unpin": "the client is unpinned",
     "wait": "{seconds:g} s pass",
@@ -60,7 +61,7 @@ class Effect(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     do: Literal[
         "drop", "delay", "repeat", "split", "cut", "strand", "status", "refuse",
         "disconnect", "silence", "pause", "lame_duck", "error",
-        "restart", "step_down", "delete_consumers", "update_consumer", "unpin", "wait",
+        "restart", "step_down", "step_down_consumers", "delete_consumers", "update_consumer", "unpin", "wait",
     ]  # fmt: skip
     on: FrameKind | None = None
     skip: int = 0

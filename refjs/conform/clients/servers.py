@@ -78,10 +78,14 @@ class Server:
         """Take the priority group from its pinned client."""
         await self.call_api(f"CONSUMER.UNPIN.{{}}.{CONSUMER}", {"group": "A"})
 
-    async def step_down(self) -> None:
-        """Make the leaders of the consumers and of the stream step down."""
+    async def step_down_consumers(self) -> None:
+        """Make the leaders of the consumers step down."""
         for each in await self.list_consumers():
             await self.call_api(f"CONSUMER.LEADER.STEPDOWN.{{}}.{each['name']}")
+
+    async def step_down(self) -> None:
+        """Make the leaders of the consumers and of the stream step down."""
+        await self.step_down_consumers()
         await self.call_api("STREAM.LEADER.STEPDOWN.{}")
 
     async def publish_test_values(self, values: Sequence[str], size: int) -> None:

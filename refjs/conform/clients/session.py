@@ -26,6 +26,7 @@ _HEARTBEATS_ALLOWED: Final = 3
 _HEALTHY_ATTEMPTS: Final = 3
 """A busy machine can cause a timeout without any fault."""
 _CONSUMERS_MAX: Final = 5
+_PULL_OVERHANG_SECONDS: Final = 1.5
 _CONFLICT_IN_FLIGHT: Final = 10164
 _RETRY_SECONDS: Final = 0.4
 NO_FRAME: Final = "the workload causes no frame or connection that the fault could strike"
@@ -246,7 +247,18 @@ class Session:
         if self._results[0].event == "unsupported":
             raise SkippedError(f"the driver does not support `{step.op}` or one of its fields")
         self._pending = None
+        if step.op == "fetch" and self._results[0].event == "done":
+            await self._check_pulls_ended()
         return self._results.popleft()
+
+    async def _check_pulls_ended(self) -> None:
+        """Check that a fetch has left no request behind, which would take messages while nobody reads them."""
+        proxy = self._proxy
+        # A request that a fault has held back expires later than the library can know.
+        if any(each.do == "pause" for each in self._scenario.effects):
+            return
+        if not await self._wait_until(lambda: proxy.measure_open_pulls() <= 0, _PULL_OVERHANG_SECONDS):
+            raise FailedError(Harm.LEAK, "The fetch had returned, but its pull request still waited for messages.")
 
     async def _check_result(self, step: Step, values: list[str], result: Event) -> None:
         app, got = self._app, result.values or []
@@ -349,6 +361,7 @@ class Session:
         actions: dict[str, Callable[[], Awaitable[None]]] = {
             "restart": server.restart,
             "step_down": server.step_down,
+            "step_down_consumers": server.step_down_consumers,
             "delete_consumers": server.delete_consumers,
             "unpin": server.unpin,
             "wait": lambda: asyncio.sleep(effect.seconds),

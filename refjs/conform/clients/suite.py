@@ -126,7 +126,18 @@ class Suite:
                         pass  # The budget is checked when there is room for the next scenario.
             else:
                 tasks = [group.create_task(play_and_shrink(each)) for each in scenarios]
-        return list({each.result().scenario: each.result() for each in tasks}.values())
+        outcomes = {each.result().scenario: each.result() for each in tasks}.values()
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(self._replay_if_barely_slow(each)) for each in outcomes]
+        return [each.result() for each in tasks]
+
+    async def _replay_if_barely_slow(self, outcome: Outcome) -> Outcome:
+        """Play a scenario again after the others have ended, if their load may have made it slow."""
+        recovery = outcome.recovery
+        if outcome.harm is not Harm.SLOW or recovery is None or recovery.seconds > 2 * recovery.allowed:
+            return outcome
+        again = await self._run_one_scenario(outcome.scenario, outcome.control)
+        return again if again.verdict is Verdict.PASSED else outcome
 
     async def _read_driver_hello(self, driver: Driver) -> Event:
         try:

@@ -43,6 +43,12 @@ class BrokenDriver(driver.Driver):
     def __init__(self) -> None:
         BrokenDriver.current = self
 
+    async def fetch(self, **fields: object) -> None:
+        await super().fetch(**fields)
+        if DEFECT == "abandons":
+            await self.nc.publish(self.consumer._nms, b'{"batch":1,"expires":60000000000}', self.consumer._deliver)
+            await self.nc.flush()
+
     async def stop(self, **fields: object) -> None:
         if DEFECT == "hangs":
             await asyncio.Event().wait()

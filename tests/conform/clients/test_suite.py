@@ -103,6 +103,13 @@ def test_nats_py_passes_the_quick_scenarios() -> None:
 
 
 @pytest.mark.long
+def test_pull_request_that_outlives_its_fetch_is_a_leak() -> None:
+    """The request would take a message while nobody reads it."""
+    (outcome,) = Suite([*BROKEN, "abandons"], 1, limits=SHORT).run_scenarios(select_scenarios(["ack/none"]))
+    assert (outcome.harm, outcome.reason[:22]) == (Harm.LEAK, "The fetch had returned")
+
+
+@pytest.mark.long
 def test_driver_that_declares_nothing_gets_no_extension() -> None:
     """Neither a field that it would ignore nor a check that it cannot trigger counts as passed."""
     scenarios = select_scenarios(["kv-update/none", "kv-update/conflict-in-flight", "subscribe-queue/none"])
