@@ -22,7 +22,7 @@ type currentAPI struct {
 }
 
 const currentExtensions = `open_ordered fetch.no_wait consume.expires_ms consume.heartbeat_ms consume.group kv_watch.start
-	ordered.expires_ms ordered.heartbeat_ms ordered.work_ms ordered.new_only`
+	ordered.expires_ms ordered.heartbeat_ms ordered.work_ms ordered.new_only drain_consumer.iterator`
 
 var onError = jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) { emit("error", err.Error()) })
 

@@ -32,7 +32,7 @@ public class Driver implements ErrorListener, KeyValueWatcher {
       """;
   static final String SUPPORTS_CURRENT = """
       open_ordered fetch.max_bytes fetch.no_wait consume.expires_ms consume.heartbeat_ms consume.group
-      ordered.expires_ms ordered.heartbeat_ms ordered.work_ms ordered.new_only
+      ordered.expires_ms ordered.heartbeat_ms ordered.work_ms ordered.new_only drain_consumer.iterator
       """;
   static boolean isLegacy;
   static Message kept;

@@ -18,6 +18,7 @@ OBJECT: Final = "".join(f"{number:07} " for number in range(70_000)).strip()
 """The content of the object, which takes five chunks of the default size."""
 _RECENT_SECONDS: Final = 15
 """An error excuses a stall only if the library is still reporting it. An early warning does not announce a stall."""
+_VALUE_SHOWN_MAX: Final = 20
 _SECONDS_FOR_ERROR: Final = 2
 """An operation's error may follow its end by this much."""
 
@@ -175,7 +176,7 @@ def check_returned_values(got: Sequence[str], expected: Sequence[str]) -> None:
         harm = Harm.LOSS if set(expected) - set(got) else Harm.DISORDER
         shown, wanted = (
             f"{len(each[0]):,} bytes"
-            if each and len(each[0]) > len("m1000")
+            if each and len(each[0]) > _VALUE_SHOWN_MAX
             else printable(" ".join(each)) or "nothing"
             for each in (got, expected)
         )

@@ -112,12 +112,15 @@ def test_pull_request_that_outlives_its_fetch_is_a_leak() -> None:
 @pytest.mark.long
 def test_driver_that_declares_nothing_gets_no_extension() -> None:
     """Neither a field that it would ignore nor a check that it cannot trigger counts as passed."""
-    scenarios = select_scenarios(["kv-update/none", "kv-update/conflict-in-flight", "subscribe-queue/none"])
+    scenarios = select_scenarios(
+        ["kv-update/none", "kv-update/conflict-in-flight", "subscribe-queue/none", "drain-iterate/none"]
+    )
     outcomes = Suite([*BROKEN, "declares-nothing"], 2, limits=SHORT).run_scenarios(scenarios)
     assert [(each.label, each.reason) for each in outcomes] == [
         ("passed", ""),
         ("skipped", "the driver does not report `conflict`"),
         ("skipped", "the driver does not support `subscribe.queue`"),
+        ("skipped", "the driver does not support `drain_consumer.iterator`"),
     ]
 
 
