@@ -208,10 +208,10 @@ def _add_client_command(commands: SubParsers) -> None:
     vocabulary.add_budget_option(which, "play scenarios as --random does; those that have begun finish")
     vocabulary.add_seed_option(which, "the seed for random scenarios", default=1)
     verdicts = parser.add_argument_group("the verdicts")
-    how = "a recovery is slow if it takes TIME longer than the healthy run and the fault explain (default: 15s)"
-    verdicts.add_argument("--slow-after", type=_parse_limit, default=15, metavar="TIME", help=how)
-    how = "report a stall or a hang if the library has not recovered after TIME (default: 120s)"
-    verdicts.add_argument("--stall-after", type=_parse_limit, default=120, metavar="TIME", help=how)
+    how = "a recovery is slow if it takes this much longer than the healthy run and the fault explain (default: 15s)"
+    verdicts.add_argument("--slow-after", type=_parse_limit, default=15, metavar="DURATION", help=how)
+    how = "report a stall or a hang if the library has not recovered after this time (default: 120s)"
+    verdicts.add_argument("--stall-after", type=_parse_limit, default=120, metavar="DURATION", help=how)
     how = "fail also if the library reports an error and gives up after a temporary fault"
     verdicts.add_argument("--strict", action="store_true", help=how)
     reports = parser.add_argument_group("reports")
