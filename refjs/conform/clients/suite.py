@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack
@@ -26,6 +27,7 @@ from refjs.support.budget import Budget
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""
 _HELLO_SECONDS: Final = 40
+_STOPPING_SECONDS: Final = 30
 _ADMISSION_SECONDS: Final = 0.05
 """The pause in which a new scenario takes its place, before the next one asks for room."""
 
@@ -70,17 +72,23 @@ class Suite:
         self, scenarios: Sequence[Scenario], *, shrinks: bool = False, budget: Budget | None = None
     ) -> list[Outcome]:
         """Return the outcomes in order. Raise ``SuiteError`` if the driver or the servers do not start."""
-        local = LocalHub()
+        local, has_ended = LocalHub(), threading.Event()
+
+        async def run(hub: AsyncControl) -> list[Outcome]:
+            try:
+                return await self._run_scenarios_concurrently(hub, scenarios, budget or Budget(), shrinks=shrinks)
+            finally:
+                has_ended.set()
+
         with local as hub:
-            work = local.submit(
-                self._run_scenarios_concurrently(hub.aio, scenarios, budget or Budget(), shrinks=shrinks)
-            )
+            work = local.submit(run(hub.aio))
             try:
                 return work.result()
             except ExceptionGroup as errors:
                 raise errors.exceptions[0] from None
             finally:
                 work.cancel()
+                has_ended.wait(_STOPPING_SECONDS)  # After an interrupt, the scenarios still need their test servers.
 
     async def _run_scenarios_concurrently(
         self, hub: AsyncControl, scenarios: Sequence[Scenario], budget: Budget, *, shrinks: bool

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
+import signal
+import subprocess
 import sys
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -24,6 +26,7 @@ from refjs.conform.clients.suite import Suite
 from refjs.support.budget import Budget
 from tests.conform.clients.test_results_page import CLIENTS
 from tests.support.toolchains import build_driver
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[3]
 BROKEN = [sys.executable, str(Path(__file__).with_name("broken_driver.py"))]
@@ -230,6 +233,20 @@ def test_bad_input_gets_one_sentence(words: list[str], sentence: str, capsys: py
     """A driver that cannot even greet is not started for every scenario."""
     assert conform(*words) == 2
     assert sentence in capsys.readouterr().err
+
+
+@pytest.mark.long
+@pytest.mark.needs("setsid")
+def test_interrupt_during_scenarios_prints_no_traceback(tmp_path: Path) -> None:
+    """The scenario ends before its test server does, although the driver's child delays that by seconds."""
+    mark = tmp_path / "connecting"
+    script = f"""echo '{{"event":"hello"}}'; read line && setsid sh -c 'touch "{mark}"; sleep 4'"""
+    command = [sys.executable, "-m", "refjs", "conform", "client", "--driver", shlex.join(["sh", "-c", script])]
+    with subprocess.Popen([*command, "--scenario", "consume/none"], stderr=subprocess.PIPE, text=True) as suite:
+        until(mark.exists, "a scenario has begun", 30)
+        suite.send_signal(signal.SIGTERM)
+        assert "Traceback" not in suite.communicate(timeout=30)[1]
+    assert suite.returncode == 130
 
 
 @pytest.mark.slow
