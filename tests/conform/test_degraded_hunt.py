@@ -95,7 +95,11 @@ def test_nine_plays_against_one_can_be_the_chance_of_a_random_placement() -> Non
 
     def fail_in_rounds(failing: set[int]) -> Play:
         rounds = count()
-        return lambda *played: answer_publishes_with(UNAVAILABLE if next(rounds) in failing else {})(*played)
+
+        def play(layout: Layout, lanes: Lanes) -> list[list[Json]]:
+            return answer_publishes_with(UNAVAILABLE if next(rounds) in failing else {})(layout, lanes)
+
+        return play
 
     candidate, control = fail_in_rounds({0, 1, 2, 4, 5, 6, 7, 8, 9, 11}), fail_in_rounds({5, 10, 11, 12})
     found, rounds = search(candidate, control, "stopped")
