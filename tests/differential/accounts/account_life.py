@@ -206,7 +206,6 @@ class _Tenant:
         self._name = self._key.public if self._setup.is_operated else f"T{next(_NUMBERS)}"
         self._secret = f"the secret of {self._name}."
         self._turn = count()
-        self._scaled_down: list[str] = []
         self._was_removed = self._has_streams = self._is_expired = self._was_purged_while_expired = False
         self._limits: dict[str, Any] | None = None
 
@@ -287,15 +286,14 @@ class _Tenant:
         return _summarize(self._ask(f"$JS.API.STREAM.CREATE.{name}", config))
 
     def _ask_for_info(self, stream: str) -> Any:  # noqa: ANN401 - JSON, an error code or a text
-        # Without JetStream, nats-server does not answer for such a stream (docs/lists/nats-server-bugs.md).
-        is_silent = not self._limits and stream in self._scaled_down
+        # Without JetStream, a cluster of nats-server may not answer for a stream (docs/lists/nats-server-bugs.md).
+        is_silent = not self._limits and self._setup.size > 1
         return self._ask("$JS.API.INFO" if is_silent else f"$JS.API.STREAM.INFO.{stream}")
 
     def scale(self, name: str, replicas: int) -> object:
         info = self._ask_for_info(name)
         if not isinstance(info, dict):
             return info
-        self._scaled_down += [name] * (replicas == 1)
         answer = self._ask(f"$JS.API.STREAM.UPDATE.{name}", info["config"] | {"num_replicas": replicas})
 
         def is_settled(info: Any) -> bool:  # noqa: ANN401 - JSON
