@@ -25,7 +25,7 @@ static const char *SUPPORTS[] = {
     "object_list", "object_watch", "connect.max_pending", "subscribe.iterator", "subscribe.queue",
     "subscribe.max_messages", "push.iterator", "ordered_push.iterator", "ordered_push.heartbeat_ms",
     "ordered_push.new_only", "fetch.expires_ms", "fetch.heartbeat_ms", "fetch.max_bytes", "fetch.no_wait", "fetch.keep",
-    "consume.heartbeat_ms", "consume.group", "kv_watch.history", "kv_watch.start",
+    "consume.heartbeat_ms", "consume.group", "kv_watch.history", "kv_watch.iterator", "kv_watch.start",
 };
 static const char *REPORTS[] = {"end", "ready", "not_found"};
 

@@ -21,6 +21,7 @@ SUPPORTS = """
     delete_consumer purge_stream kv_delete kv_purge subscribe.iterator subscribe.queue fetch.expires_ms
     fetch.heartbeat_ms fetch.max_bytes fetch.no_wait fetch.keep consume.expires_ms consume.heartbeat_ms consume.group
     ordered.expires_ms ordered.heartbeat_ms ordered.work_ms ordered.new_only kv_watch.history kv_watch.start
+    kv_watch.iterator
 """
 
 

@@ -176,8 +176,15 @@ def build_examples(language: str) -> tuple[list[str], list[str]]:
 @cache
 def build_driver(language: str) -> list[str]:
     """Return the command of the client suite's driver in ``language``; skip the test if its tools are missing."""
-    program(language)
     home, source = BUILD / language, EXAMPLES.parent / "drivers" / language
+    if language == "c":
+        return _build_c_driver(home, source)
+    if language == "nats-core":
+        require("python3.13")
+        run_build("python3.13", "-m", "venv", str(home), cwd=source)
+        run_build(str(home / "bin" / "pip"), "install", "--quiet", "-r", "requirements.txt", cwd=source)
+        return [str(home / "bin" / "python"), str(source / "driver.py")]
+    program(language)
     if language == "go":
         run_build("go", "build", "-buildvcs=false", "-o", str(home / "driver"), ".", cwd=source)
         return [str(home / "driver")]
@@ -193,6 +200,17 @@ def build_driver(language: str) -> list[str]:
         run_build("npm", "install", "--no-audit", "--no-fund", "--silent", cwd=home)
         return ["node", str(home / "driver.mjs")]
     return [sys.executable, str(source / "driver.py")]
+
+
+def _build_c_driver(home: Path, source: Path) -> list[str]:
+    require("cc", "pkg-config")
+    query = ["pkg-config", "--cflags", "--libs", "libnats >= 3.13", "libcjson"]
+    flags = subprocess.run(query, capture_output=True, text=True, check=False)
+    if flags.returncode:
+        pytest.skip("pkg-config does not find nats.c 3.13 and cJSON")
+    home.mkdir(parents=True, exist_ok=True)
+    run_build("cc", "-o", str(home / "driver"), "driver.c", *flags.stdout.split(), "-pthread", cwd=source)
+    return [str(home / "driver")]
 
 
 def node() -> str:

@@ -20,6 +20,8 @@ CLIENTS = {
     "python/baseline.json": "nats-py",
     "java/baseline.json": "jnats",
     "rust/baseline.json": "async-nats",
+    "c/baseline.json": "nats.c",
+    "nats-core/baseline.json": "nats-core",
 }
 
 
