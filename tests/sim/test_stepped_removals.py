@@ -11,6 +11,7 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.cluster.events import PeerLost
+from refjs.core.engine.events import SecurityChanged
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.read_gate import ReadGate
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
@@ -21,10 +22,27 @@ from sim import SCENARIOS, Plan, run
 from sim.checkers.online.stepped_removals import SteppedRemovals, judge_stepped_removals
 from sim.cluster.small_sizes import small_sizes
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
+from sim.plans.plan import parse_plan
 from sim.world.setup import Setup
 from tests.support.cluster_net import Client, ClusterNet
 from tests.support.virtual_api import ask, enter, received
 
+_EXPIRY_DURING_A_CHECK: Final = """
+scenario: corruption_small
+seed: 3397416617
+setup: {servers: 3, weather: {jitter_ns: 100000}, shape: lan, routes_end: true, quicker: 8}
+clients:
+- {at_ms: 600, do: add_stream, stream: S1, config: {max_age: 200000000}}
+- {at_ms: 600, do: add_consumer, stream: S1, consumer: d, config: {priority_policy: pinned_client,
+   priority_groups: [g]}}
+- {at_ms: 150, do: publish, client: p1, count: 15, every_ms: 50, ids: shared, stream: S1, subject: s1.a}
+- {at_ms: 0, do: work, client: q2, batch: 2, work_ms: 300, nak_one_in: 7, nak_delay_ms: 2, stream: S1, consumer: d,
+   nak_again: 1}
+faults:
+- {at_ms: 1869, fault: truncation, lasting_ms: 116, target: n1, files: streams, bytes_max: 15}
+heal_ms: 2256
+end_ms: 20256
+"""
 _COUNT: Final = 40
 _ROLLUP: Final = headers.build(b"", [(b"Nats-Rollup", b"sub")])
 _INTEREST: Final = {"retention": "interest", "allow_rollup_hdrs": True}
@@ -374,6 +392,12 @@ def test_small_scenarios_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "was read during its removal" in str(run(SCENARIOS["fuzz_small"], 1, plan).result)
 
 
+def test_last_step_of_an_expiry_check_is_not_taken_for_a_new_check() -> None:
+    """Message 14 expires between the start of a check and its last entry, so a consumer may still receive it."""
+    plan = parse_plan(_EXPIRY_DURING_A_CHECK)
+    assert run(SCENARIOS["corruption_small"], plan.seed, plan).result.kind == "ok"
+
+
 def _fill_standalone(max_age: int = 0, max_storage: int = -1) -> tuple[VirtualServer, VirtualClient]:
     """Return a standalone server with the streams ``S`` and ``T``, which got their messages at the same time."""
     owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
@@ -389,9 +413,13 @@ def _fill_standalone(max_age: int = 0, max_storage: int = -1) -> tuple[VirtualSe
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.usefixtures("judge")
-def test_publish_to_a_full_account_waits_for_the_purge_of_another_stream() -> None:
+@pytest.mark.parametrize("was_disabled", [False, True])
+def test_publish_to_a_full_account_waits_for_the_purge_of_another_stream(*, was_disabled: bool) -> None:
     """The message fits only after the last step. A standalone server's list waits too."""
-    server, client = _fill_standalone(max_storage=3000)
+    server, client = _fill_standalone(max_storage=-1 if was_disabled else 3000)
+    for limits in (None, JetStreamLimits(max_storage=3000)) if was_disabled else ():
+        owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=limits)
+        server.turn(SecurityChanged(SecurityConfig((owner,))))
     client.send(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"keep":1}') + wire.pub(b"T", bytes(1400), b"later"))
     client.send(wire.pub(b"$JS.API.STREAM.LIST", b"", b"answer"))
     server.advance(MILLISECOND)

@@ -79,11 +79,11 @@ class SteppedRemovals:
         self._terms[host] = _Term(host)
 
     def on_propose(self, host: StreamHost, entry: object, *_answer: object) -> None:
-        """Take an ``Expire`` entry for a new check, unless the previous check has left expired messages."""
+        """Take an ``Expire`` entry for a new check, unless the previous check has left messages or has its time."""
         term, stream = self._terms.get(host), host.replica.stream
         if term is not None and isinstance(entry, Expire):
             deadline = stream.next_deadline()
-            if deadline is not None and deadline <= term.proposed[0]:
+            if entry.timestamp <= term.proposed[0] or (deadline is not None and deadline <= term.proposed[0]):
                 self.steps += 1
             else:
                 term.proposed = (host.engine.now, stream.store.last_seq)

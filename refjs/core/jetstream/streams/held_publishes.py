@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import Final, final
 
 from refjs.core.engine.read_gate import ReadGate
-from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.streams.incremental import SweptStream
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.store import stored_size
@@ -25,9 +24,8 @@ _COMMIT: Final = b"Nats-Batch-Commit"
 class HeldPublishes:
     """The publishes to one stream that wait at a gate. Later publishes wait behind them, to keep their order."""
 
-    def __init__(self, host: SweptStream, quota: AccountQuota, receive: Callable[[Message], bool]) -> None:
+    def __init__(self, host: SweptStream, receive: Callable[[Message], bool]) -> None:
         self._host = host
-        self._quota = quota
         self._receive = receive
         self.messages: deque[Message] = deque()
         self._bytes = 0
@@ -68,14 +66,14 @@ class HeldPublishes:
         config, is_commit = host.replica.stream.config, _COMMIT in block  # A commit also checks the earlier messages.
         if host.gate.end and (is_commit or _ON_SUBJECT in block or _checks_stored_messages(config)):
             return host.gate
-        if not self._quota.bounds_bytes:
+        if not host.quota.bounds_bytes:
             return None
         # A removal in any of the account's streams can make room.
         gate = next((each for each in host.engine.gates.closed if each.account == host.gate.account), None)
         size = stored_size(config.storage, message.subject, message.header_size, message.body)
-        if gate is None or is_commit or self._quota.would_exceed_limit(config, size):
+        if gate is None or is_commit or host.quota.would_exceed_limit(config, size):
             return gate
-        return gate if self._quota.is_server_exhausted(config.storage, 0) else None
+        return gate if host.quota.is_server_exhausted(config.storage, 0) else None
 
     def _release_messages(self) -> None:
         engine = self._host.engine

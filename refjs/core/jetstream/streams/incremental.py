@@ -32,6 +32,7 @@ from refjs.core.consumer.consumer import patterns_of
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.read_gate import PURGE, UPDATE
 from refjs.core.engine.timers import Timer
+from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.group_restore import RestoringGroup
 from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
@@ -69,6 +70,7 @@ class SweptStream(RestoringGroup):
 
     engine: Engine
     leading: bool
+    quota: AccountQuota
 
     @abstractmethod
     def choose_rules(self, wanted: RulesLevel) -> RulesLevel:

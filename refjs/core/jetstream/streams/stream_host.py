@@ -128,7 +128,7 @@ class StreamHost(SweptStream):
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
         self.gate = ReadGate(engine.gates, account.name, self._wake_consumers)
-        self._held = HeldPublishes(self, quota, self.receive)
+        self._held = HeldPublishes(self, self.receive)
         self._scheduler = Scheduler(
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.gate
         )
