@@ -161,6 +161,7 @@ def _add_app_command(commands: SubParsers) -> None:
     output.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
     newer = ("--budget", "--seed", "--release", "--stop-after", "--args", "--only-assertions", "--port", "--fail-fast")
     keep_abbreviations(parser, *newer, "--stall-after")
+    keep_abbreviations(parser, "--stall-after")  # In 0.4.0, --st was short for --stop-after.
     parser.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
 
 

@@ -101,8 +101,10 @@ def check_run(
 
 def _list_application_findings(ran: AppRan, outcome: str) -> list[Finding]:
     if outcome == "stopped":
-        return [Finding(ran.stall)] if ran.stall else []
-    return [Finding(ran.detail)] if ran.outcome == outcome else []
+        texts = [ran.stall] if ran.stall else []
+    else:
+        texts = [ran.detail] if ran.outcome == outcome else []
+    return [Finding(text) for text in texts]
 
 
 def _has_settled_early(history: History) -> bool:
