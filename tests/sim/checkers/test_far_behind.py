@@ -16,10 +16,11 @@ from sim.scenarios.scenario import run
 from tests.sim.test_raft_group import failed
 
 BACK_MS: Final = 40_000
-TROUBLE_MS: Final = BACK_MS + 4_000
+TROUBLE_MS: Final = BACK_MS + 2_300
 PARTS: Final = 6
 """The number of parts with messages in the snapshot, which has a megabyte and a half."""
-WINDOW: Final = 1
+WINDOW: Final = 3
+"""The parts that the leader sends in the third round trip, for requests that were under way at the fault."""
 
 
 @pytest.mark.req("CLU-REC-001")
