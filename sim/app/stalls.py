@@ -42,7 +42,7 @@ class Conduct(NamedTuple):
     progress: int
     """The messages that the group has pulled, the values that were written to it, or its tasks that have returned."""
     longest: Nanos
-    """The longest silence, whether or not the part has recovered from it. It is 1 for a task that has ever died."""
+    """The longest time for which a reader left data unread, even if it recovered. It is 1 for a task that has died."""
     silence: Silence | None
 
 

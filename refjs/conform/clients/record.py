@@ -42,7 +42,7 @@ class Recovery(NamedTuple):
     allowed: float
 
     def describe(self) -> str:
-        """Return the times in one clause."""
+        """Describe the recovery time, the healthy run's time, the heartbeat and the limit."""
         healthy = f"{self.healthy:.1f} s without a fault" if self.healthy else "no healthy run to compare"
         heartbeat = f"heartbeat {self.heartbeat:g} s" if self.heartbeat else "no heartbeat"
         return f"{self.seconds:.1f} s ({healthy}; {heartbeat}; {self.allowed:.0f} s allowed)"

@@ -54,7 +54,7 @@ class HeldPublishes:
             self._awaited.is_urgent = True
 
     def _await_gate(self, message: Message) -> bool:
-        """Wait at a gate if ``message`` needs that, and return whether it does."""
+        """Return whether ``message`` must wait for a removal. If so, release the held messages after that removal."""
         gate = self._find_gate(message)
         if gate is not None:
             self._awaited = gate
