@@ -41,7 +41,7 @@ WANTED: Final = os.environ.get("REFJS_CORE", "")
 OPT_LEVEL: Final = os.environ.get("MYPYC_OPT_LEVEL", "1")
 """The C compiler's optimisation level.  Level 1 runs as fast as level 2, and builds in a fifth less time."""
 _FILES_PER_UNIT: Final = 20
-"""The number of C files that an unoptimised build compiles as one."""
+"""The number of C files that are compiled as one."""
 
 LINKED: Final = {"refjs.models": "models", "refjs.conform.spec": "docs/spec"}
 """The packages that are symbolic links in a clone, and the folders that they point to."""
@@ -58,6 +58,26 @@ _FLAGS: Final = [
 ``-fcommon`` is needed because a mypyc header defines the same variable in every file of a library.
 ``-freorder-functions`` moves the functions that ``_write_header`` marks as cold out of the way.  The other flags allow
 direct calls and inlining, which is safe because no other program calls the core's C functions."""
+
+_SKIPPED_PASSES: Final = [
+    "-fno-dse",
+    "-fno-forward-propagate",
+    "-fno-if-conversion",
+    "-fno-if-conversion2",
+    "-fno-ipa-modref",
+    "-fno-ipa-pure-const",
+    "-fno-thread-jumps",
+    "-fno-tree-bit-ccp",
+    "-fno-tree-dominator-opts",
+    "-fno-tree-dse",
+    "-fno-tree-loop-optimize",
+    "-fno-tree-pta",
+    "-fno-tree-reassoc",
+    "-fno-tree-sink",
+    "-fno-tree-slsr",
+]
+"""The passes of GCC that level 1 skips.  They take a quarter of its time, and gain little in code that mostly calls
+Python's C API."""
 
 _ALWAYS_LOADED: Final = ("account", "broker", "engine", "storage", "subject", "types", "wire")
 """The packages that a server loads almost completely at startup."""
@@ -189,17 +209,17 @@ def extensions() -> list[Extension]:
         extension.extra_link_args = [*extension.extra_link_args, *_link_flags()]
         if extension.name.endswith("__mypyc"):  # the other extensions only load this library
             extension.extra_compile_args += ["-include", str(header)]
+            extension.extra_compile_args += filter(accepts, _SKIPPED_PASSES if OPT_LEVEL == "1" else [])
             # mypyc omits the helper files of modules that it took from its cache.
             extension.sources = sorted({*map(str, extension.sources), *helpers}, key=_link_order)
-            if OPT_LEVEL == "0":
-                _join_modules(extension)
+            _join_modules(extension)
     return [extension for extension in made if isinstance(extension, Extension)]
 
 
 def _join_modules(extension: Extension) -> None:
     """Replace the C files of the modules with a few files that include them.
 
-    Each file starts with megabytes of headers.  Without optimisation, parsing those takes most of the compiler's time.
+    Each file starts with megabytes of headers, and parsing those for every module would take a third of the time.
     """
     modules = [Path(source) for source in extension.sources if "___" in Path(source).name]
     extension.sources = [source for source in extension.sources if Path(source) not in modules]
