@@ -14,13 +14,17 @@ from typing import Final, final
 from refjs.core.replica.snapshot_parts import Position
 from refjs.core.types.units import MILLISECOND, Nanos
 
-PARTS_MAX: Final = 32
-"""The largest window, which is 8 MiB with parts of the default size."""
+PARTS_MAX: Final = 64
+"""The largest window, which is 16 MiB with parts of the default size."""
 _PARTS_NEARBY: Final = 3
 _ROUND_TRIP_PER_PART: Final[Nanos] = 2 * MILLISECOND
 """A short round trip needs few parts. Each further part needs this much of it, which allows about 130 MB/s."""
 _QUEUED_MIN: Final[Nanos] = 20 * MILLISECOND
 """The queueing delay that is always tolerated, so that both servers can work at the same time on a fast link."""
+_FAST_GROWTH: Final = 3
+"""The parts that each acknowledgement adds, which makes the window four times as large with each round trip."""
+_FAST_SHARE: Final = 8
+"""Fast growth needs a delay within this fraction of the longest allowed one, because it can overshoot that much."""
 
 
 @final
@@ -55,7 +59,8 @@ class PartWindow:
         self._quickest = min(self._quickest, delay)
         tolerated = min(self._quickest + max(self._quickest // 2, _QUEUED_MIN), self._delay_max)
         useful = min(_PARTS_NEARBY + self._quickest // _ROUND_TRIP_PER_PART, self._size_max)
-        self.size = min(self.size + 1, useful) if delay < tolerated else max(self.size - 1, 1)
+        growth = _FAST_GROWTH if delay * _FAST_SHARE <= self._delay_max else 1
+        self.size = min(self.size + growth, useful) if delay < tolerated else max(self.size - 1, 1)
 
     def find_part_to_send(self) -> Position | None:
         """Return the next part, or None if the window is full or the next part is unknown."""
