@@ -54,6 +54,7 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     "refjs.core.stream.counter": {"_DIGITS_AT_ONCE": 4},
     "refjs.core.storage.log": {"_LONG": 300},
     "refjs.core.consumer.request_queue": {"_LEFT_MAX": 2},
+    "refjs.core.jetstream.consumers.delivery_order": {"RUN_MIN": 1},
     "refjs.core.jetstream.consumers.pull_plan": {"_BATCH_MAX": 3},
     "refjs.core.jetstream.consumers.push_delivery": {"_BATCH_MAX": 2, "_TURN_MAX": 4},
     "refjs.core.jetstream.streams.direct_get": {"_TURN_BYTES": 100},

@@ -495,6 +495,9 @@ class GroupBodies(BodyStore):
     def read(self, location: int) -> bytes:
         return self.stream_bodies.read(location)
 
+    def read_intact(self, locations: list[int]) -> list[bytes]:
+        return self.stream_bodies.read_intact(locations)
+
     def mark_in_use(self, location: int, size: int) -> None:
         self.stream_bodies.mark_in_use(location, size)
 

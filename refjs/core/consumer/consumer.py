@@ -213,19 +213,28 @@ class Consumer:
         self.timestamp = max(self.timestamp, entry.timestamp)
         if entry.revision != self.revision:
             return
+        delivered, first_deadline = self.delivered, entry.timestamp + self.ack_wait(1)
+        needs_ack = self.config.ack_policy is not AckPolicy.NONE
         for seq in entry.seqs:
             if seq >= self.next_seq or seq in self.first:
                 count = 1
                 self._move_past(seq)
             elif seq in self.pending:
-                count = self.deliveries.get(seq, 1) + 1
-                self.deliveries[seq] = count
+                count = self.deliveries[seq] = self.deliveries.get(seq, 1) + 1
             else:
                 continue
-            self.delivered.consumer_seq += 1
-            self.delivered.last_active = entry.timestamp
-            self._track_delivery(seq, count, entry.timestamp, applied)
-            applied.deliveries.append(Delivery(seq, self.delivered.consumer_seq, count, self.num_pending))
+            delivered.consumer_seq += 1
+            if not needs_ack:
+                applied.removed.append(seq)
+            elif count == 1:
+                self.pending.add(seq, delivered.consumer_seq, first_deadline)
+            else:
+                self.pending.restart(seq, entry.timestamp + self.ack_wait(count))
+            applied.deliveries.append(Delivery(seq, delivered.consumer_seq, count, self.num_pending))
+        if applied.deliveries:
+            delivered.last_active = entry.timestamp
+            if not needs_ack:
+                self.ack_floor.consumer_seq, self.ack_floor.stream_seq = delivered.consumer_seq, delivered.stream_seq
 
     def _move_past(self, seq: Seq) -> None:
         if self.first and next(iter(self.first)) == seq:
@@ -234,16 +243,6 @@ class Consumer:
             self.next_seq = seq + 1
         self.delivered.stream_seq = seq
         self.num_pending -= 1
-
-    def _track_delivery(self, seq: Seq, count: int, timestamp: Nanos, applied: Applied) -> None:
-        if self.config.ack_policy is AckPolicy.NONE:
-            self.ack_floor.consumer_seq = self.delivered.consumer_seq
-            self.ack_floor.stream_seq = self.delivered.stream_seq
-            applied.removed.append(seq)
-        elif count == 1:
-            self.pending.add(seq, self.delivered.consumer_seq, timestamp + self.ack_wait(count))
-        else:
-            self.pending.restart(seq, timestamp + self.ack_wait(count))
 
     def ack_wait(self, count: int) -> Nanos:
         """Return the ack wait for delivery number ``count`` of a message (CON-ACK-011)."""

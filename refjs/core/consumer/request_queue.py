@@ -271,6 +271,23 @@ class WaitQueue:
         elif self._count > 1:
             self._turns.served(done=False)
 
+    def serve_in_turn(self, count: int) -> list[PullRequest]:
+        """Call ``serve`` for ``count`` messages, and return the request that receives each of them.
+
+        The order must be round-robin. No request may have a byte limit, or be completed by these messages.
+        """
+        requests = self.all()
+        rounds, rest = divmod(count, len(requests))
+        for at, request in enumerate(requests):
+            share = rounds + (at < rest)
+            request.batch -= share
+            request.delivered += share
+        self.wanted -= count
+        for _ in range(rest):
+            self._turns.head()
+            self._turns.served(done=False)
+        return requests * rounds + requests[:rest]
+
     def drop_over_byte_limit(self, request: PullRequest) -> None:
         """Remove ``request``, which must be next in the queue, because a message exceeds its byte limit."""
         self._turns.drop_over_byte_limit()

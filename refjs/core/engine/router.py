@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from refjs.core.engine.observer import Observer
     from refjs.core.engine.request_info import RequestInfo
 
-_Post: TypeAlias = "tuple[Account, Message]"
+_Post: TypeAlias = "tuple[Account, Message | list[Message]]"
 _API: Final = b"$JS.API."
 
 
@@ -335,6 +335,11 @@ class Router:
         """Queue ``message`` from the server itself, to be published after the current operation."""
         self.posts.append((account, message))
 
+    def queue_run(self, account: Account, messages: list[Message]) -> None:
+        """Queue a consumer's deliveries, which all have the same target and a reply subject."""
+        if messages:
+            self.posts.append((account, messages if len(messages) > 1 else messages[0]))
+
     def deliver_server_messages(self) -> None:
         """Deliver all messages that the server has queued, including messages that are queued during delivery.
 
@@ -350,7 +355,10 @@ class Router:
             self._depth += 1
             posts, self.posts = self.posts, []
             for account, message in posts:
-                self.publish(account, message)
+                if isinstance(message, Message):
+                    self.publish(account, message)
+                else:
+                    self._publish_run(account, message)
             if self.deferred is not None:
                 self.propose_deferred()
         self._depth = before
@@ -380,7 +388,11 @@ class Router:
     def discard_api_responses(self, account: Account, kind: bytes) -> None:
         """Discard the queued JetStream API responses of the type ``kind`` in ``account``."""
         start = b'{"type":"io.nats.jetstream.api.v1.%b"' % kind
-        self.posts = [each for each in self.posts if each[0] is not account or not each[1].body.startswith(start)]
+        self.posts = [
+            (owner, post)
+            for owner, post in self.posts
+            if owner is not account or not (isinstance(post, Message) and post.body.startswith(start))
+        ]
 
     def defer_proposal(self, propose: Callable[[], None]) -> None:
         """Store the callback ``propose``, so that a log entry can be proposed later as part of a batch.
@@ -416,6 +428,31 @@ class Router:
             if self.deliver_to_subscription(subscription, message):
                 received = True
         return received
+
+    def _publish_run(self, account: Account, messages: list[Message]) -> None:
+        """Call ``publish`` for each message, or write them all at once if they go to one ordinary subscription."""
+        route = account.route(messages[0].target)
+        is_simple = not route.spreads and len(route.plain) == 1 and self.trace is None and self.observer is None
+        client = route.plain[0].client if is_simple and not route.plain[0].max_msgs else None
+        if not isinstance(client, Connection) or client.responder is not None:
+            for message in messages:
+                self.publish(account, message)
+            return
+        account.matches += len(messages) - 1
+        if not client.out:
+            self.dirty.append(client)
+        subscription, out, size = route.plain[0], client.out, 0
+        for message in messages:
+            body, header_size = message.body, message.header_size
+            size += len(body)
+            if header_size and client.options.headers:
+                out.append(encode.hmsg(message.subject, subscription.sid, message.reply, header_size, body))
+            else:
+                payload = body[header_size:] if header_size else body
+                out.append(encode.msg(message.subject, subscription.sid, message.reply, payload))
+        client.out_msgs += len(messages)
+        client.out_bytes += size
+        subscription.delivered += len(messages)
 
     def publish_cross_account(self, account: Account, route: Route, source: Distribution) -> bool:
         """Continue a delivery in ``account`` with the other accounts. Return whether any receiver got the message.

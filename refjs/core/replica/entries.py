@@ -229,8 +229,7 @@ class GroupCodec:
 
 def body_of_encoded_publish(data: bytes, at: int) -> bytes | None:
     """Return the body of the entry that is encoded at offset ``at``, or None if the entry is not a ``Publish``."""
-    reader = Reader(data, at)
-    return read_published_body(reader) if reader.u64() == _STREAM else None
+    return read_published_body(data, at + 1) if at < len(data) and data[at] == _STREAM else None
 
 
 def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:

@@ -548,11 +548,9 @@ class Replica:
 
     def _still_there(self, entry: ConsumerEntry) -> ConsumerEntry:
         """Filter out of a ``Deliver`` entry any messages that the stream removed after the entry was proposed."""
-        if isinstance(entry, Deliver):
-            store = self.stream.store
-            for seq in entry.seqs:
-                if seq not in store:
-                    return Deliver([each for each in entry.seqs if each in store], entry.timestamp, entry.revision)
+        store = self.stream.store
+        if isinstance(entry, Deliver) and not store.holds_all(entry.seqs):
+            return Deliver([seq for seq in entry.seqs if seq in store], entry.timestamp, entry.revision)
         return entry
 
     def _index_consumer(self, consumer: Consumer) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from struct import Struct
 from typing import Final, final
 
@@ -10,6 +11,7 @@ from refjs.core.replica.entries import GroupCodec, body_of_encoded_publish
 from refjs.core.storage.body_store import LABEL, REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError, Survivor
 from refjs.core.storage.cipher import WrongKey
 from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.log_segments import IN_ENTRY
 from refjs.core.storage.segments import Segments
 from refjs.core.stream.copied import MIRROR, Copied
@@ -79,19 +81,36 @@ class StreamBodies(BodyStore):
             raise LostBodyError("this replica has no copy of the message's data")
         try:
             index, data = self.segments.read(location)
-            if index == 0 and data.startswith(_LABELLED):
-                return data[_LABEL_END:], int.from_bytes(data[MARK_SIZE:_LABEL_AT], "little")
-            if index == 0:
-                return data[MARK_SIZE:], int.from_bytes(data[:MARK_SIZE], "little")
-            body = body_of_encoded_publish(data, MARK_SIZE)
-            if body is not None:
-                return body, 0
-            entry = self._codec.decode(data[MARK_SIZE:])
+            body = self._extract_body(index, data)
         except (CorruptData, WrongKey) as error:
             raise LostBodyError(str(error)) from error
+        origin = b"" if index else data[MARK_SIZE:_LABEL_AT] if data.startswith(_LABELLED) else data[:MARK_SIZE]
+        return body, int.from_bytes(origin, "little")
+
+    def _extract_body(self, index: int, data: bytes) -> bytes:
+        """Return the body in a record, which is the log entry ``index`` unless that is 0."""
+        if index == 0:
+            return data[_LABEL_END:] if data.startswith(_LABELLED) else data[MARK_SIZE:]
+        body = body_of_encoded_publish(data, MARK_SIZE)
+        if body is not None:
+            return body
+        entry = self._codec.decode(data[MARK_SIZE:])
         if not isinstance(entry, Copied):
             raise LostBodyError(f"entry {index} is not a message")
-        return entry.message.body, 0
+        return entry.message.body
+
+    def read_intact(self, locations: list[int]) -> list[bytes]:
+        bodies: list[bytes] = []
+        segments = self.segments
+        with suppress(LostBodyError, Unreadable, CorruptData):
+            while (at := len(bodies)) < len(locations):
+                if locations[at] & IN_ENTRY:
+                    bodies += segments.logs.read_bodies_of_entry(locations, at, segments.usage)
+                else:
+                    bodies.append(self.read(locations[at]))  # This also reads ahead.
+                    for index, data in segments.read_cached(locations, at + 1):
+                        bodies.append(self._extract_body(index, data))
+        return bodies
 
     def merge_damaged_copies(self, location: int, other: int) -> bytes:
         return self.segments.merge_damaged_record_copies(location, other)[MARK_SIZE:]

@@ -101,6 +101,10 @@ class BodyStore(ABC):
         """Return the blob at ``offset``. Raise ``LostBodyError`` if it is damaged, or else ``Unreadable``."""
 
     @abstractmethod
+    def read_intact(self, offsets: list[int]) -> list[bytes]:
+        """Return the first blobs at ``offsets``. The result ends early, instead of raising the errors of ``read``."""
+
+    @abstractmethod
     def mark_in_use(self, offset: int, size: int) -> None:
         """Mark as in use the ``size`` bytes at ``offset``, which were already written as part of a log entry."""
 

@@ -263,6 +263,18 @@ class Reader:
             raise CorruptData(f"{len(self._data) - self._at} bytes are left over")
 
 
+def read_blob_at(data: bytes, at: int) -> bytes:
+    """Return the result of ``Reader(data, at).blob()``. This is faster if the length takes one or two bytes."""
+    if at + 1 < len(data):
+        size, begin = data[at], at + 1
+        if size >= _MORE:
+            high = data[begin]
+            size, begin = size - _MORE + high * _MORE if 0 < high < _MORE else len(data), at + 2
+        if begin + size <= len(data):
+            return data[begin : begin + size]
+    return Reader(data, at).blob()
+
+
 def digest(data: bytes) -> bytes:
     """Return the 16-byte BLAKE2b hash of ``data``, which is used to compare replicas."""
     from hashlib import blake2b  # noqa: PLC0415 - loads OpenSSL, which only replica comparisons need

@@ -14,7 +14,7 @@ from typing import Final, final
 
 from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.core.storage.cipher import Cipher, WrongKey
-from refjs.core.storage.codec import CorruptData, Reader
+from refjs.core.storage.codec import CorruptData, read_blob_at
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.read_cache import NO_END, ReadCache
 from refjs.core.storage.segment_usage import NOTHING, SegmentUsage
@@ -149,6 +149,20 @@ class LogSegments:
     def read_message_body(self, location: int, usage: SegmentUsage) -> bytes:
         """Return the message body at ``location``. Raise ``LostBodyError`` if the Raft entry is damaged."""
         try:
-            return Reader(self.read_entry_at(location, usage), location & (ENTRY_MAX - 1)).blob()
+            return read_blob_at(self.read_entry_at(location, usage), location & (ENTRY_MAX - 1))
         except CorruptData as error:
             raise LostBodyError(f"{self._segment_file_name(location >> SEGMENT_SHIFT)}: {error}") from error
+
+    def read_bodies_of_entry(self, locations: list[int], start: int, usage: SegmentUsage) -> list[bytes]:
+        """Return the body at ``locations[start]``, and those that follow it in the list and in the same entry.
+
+        Raise ``LostBodyError`` or ``CorruptData`` if the entry is damaged.
+        """
+        data, entry = self.read_entry_at(locations[start], usage), locations[start] & -ENTRY_MAX
+        bodies: list[bytes] = []
+        for at in range(start, len(locations)):
+            position = locations[at] - entry
+            if not 0 <= position < ENTRY_MAX:
+                break
+            bodies.append(read_blob_at(data, position))
+        return bodies

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
 from refjs.core.storage.records import (
     BAD_FRAME,
@@ -66,6 +66,25 @@ class ReadCache:
         if found.size < 0 or found.problem:
             raise LostBodyError(f"{self._name(number)} is damaged at byte {at}")
         return found.number, data[begin + FRAME_SIZE : begin + FRAME_SIZE + found.size]
+
+    def read_cached_records(self, locations: list[int], start: int, salt: int, end: int) -> list[tuple[int, bytes]]:
+        """Return the records from ``locations[start]`` on, as long as they are intact and in one cached range.
+
+        ``salt`` and ``end`` belong to the file of the first record, as for ``read_record``.
+        """
+        number = locations[start] >> SEGMENT_SHIFT
+        origin = number << SEGMENT_SHIFT  # A location in another file gives an offset outside this one.
+        records: list[tuple[int, bytes]] = []
+        for file, begin, data in self._windows:
+            if file == number and begin <= locations[start] - origin < begin + len(data):
+                for position in range(start, len(locations)):
+                    at = locations[position] - origin
+                    record = read_intact_record(data, at - begin, salt + at) if begin <= at < end else None
+                    if record is None:
+                        break
+                    records.append(record)
+                break
+        return records
 
     def _read_through_cache(self, number: int, at: int, size: int, end: int) -> tuple[bytes, int]:
         """Return a buffer of bytes from the file ``number``, and the position of file offset ``at`` in the buffer.

@@ -32,8 +32,8 @@ from refjs.core.storage.cipher import Cipher, WrongKey
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.storage.compressed_disk import CONTEXT, CompressedDisk, Compression
 from refjs.core.storage.disk import Disk, DiskFull, FileTooLarge, Unreadable
-from refjs.core.storage.log_segments import LogSegments, offset_in_file
-from refjs.core.storage.read_cache import ReadCache
+from refjs.core.storage.log_segments import IN_ENTRY, LogSegments, offset_in_file
+from refjs.core.storage.read_cache import NO_END, ReadCache
 from refjs.core.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
@@ -642,6 +642,14 @@ class Segments:
         if record.size < 0 or record.problem:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
         return record.number, self._decrypt_record(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
+
+    def read_cached(self, locations: list[int], start: int) -> list[tuple[int, bytes]]:
+        """Do the same as ``read`` from ``locations[start]`` on, as far as the read-ahead cache has intact records."""
+        if start == len(locations) or self._cipher is not None or locations[start] & IN_ENTRY or not locations[start]:
+            return []
+        number = locations[start] >> SEGMENT_SHIFT
+        end = self._written if number == self.number else NO_END
+        return self._windows.read_cached_records(locations, start, self._salt_for_segment(number), end)
 
     def merge_damaged_record_copies(self, location: int, other: int) -> bytes:
         """Return the data of two loose records that were equal, by taking each differing byte from one of them.

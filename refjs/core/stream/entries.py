@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.errors.table import ApiError
-from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, zigzag_encode
+from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at, zigzag_encode
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_6, RULES_9, RULES_10, RulesLevel, kind_for_rules
 from refjs.core.types.units import Nanos, Seq, Subject
@@ -215,6 +215,8 @@ _FIRE_ENDING: Final = 17
 _EXPIRE_KINDS: Final = {_EXPIRE: ORIGINAL_RULES, 14: RULES_9, 18: RULES_10}
 _CONFIGURE_KINDS: Final = {_CONFIGURE: ORIGINAL_RULES, 15: RULES_9, 19: RULES_10}
 _ERASE_KINDS: Final = {9: ORIGINAL_RULES, 13: RULES_6}
+_ONE_BYTE: Final = 0x80
+"""A number below this limit is encoded as one byte."""
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
@@ -342,10 +344,14 @@ def read_stream_entry(reader: Reader) -> StreamEntry:
     return _read_removal_entry(reader, kind)
 
 
-def read_published_body(reader: Reader) -> bytes | None:
-    """Decode only the body of the next stream entry. Return None if the entry is not a ``Publish``."""
-    kind = reader.u64()
-    if kind not in (_PUBLISH, _PUBLISH_ENDING):
+def read_published_body(data: bytes, at: int) -> bytes | None:
+    """Decode only the body of the stream entry at offset ``at``. Return None if the entry is not a ``Publish``."""
+    if at + 1 < len(data) and data[at] == _PUBLISH and data[at + 1] < _ONE_BYTE:
+        header_size_at = at + 2 + data[at + 1]
+        if header_size_at < len(data) and data[header_size_at] < _ONE_BYTE:
+            return read_blob_at(data, header_size_at + 1)
+    reader = Reader(data, at)
+    if reader.u64() not in (_PUBLISH, _PUBLISH_ENDING):
         return None
     reader.blob()
     reader.u64()

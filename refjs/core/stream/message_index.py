@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from itertools import islice
 from struct import Struct
 from sys import byteorder
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.core.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import Reader, Writer
@@ -59,6 +59,8 @@ _LOCATION_END: Final = 6
 _OLDER_AT: Final = 28
 _NEWER_AT: Final = 36
 
+RowValues: TypeAlias = tuple[int, int, int, Nanos, int, Seq, Seq]
+
 
 @final
 class IndexRow:
@@ -66,7 +68,7 @@ class IndexRow:
 
     __slots__ = ("chain", "header_size", "location", "newer", "older", "size", "ts")
 
-    def __init__(self, values: tuple[int, int, int, Nanos, int, Seq, Seq]) -> None:
+    def __init__(self, values: RowValues) -> None:
         self.chain, self.header_size, self.size, self.ts, self.location, self.older, self.newer = values
 
 
@@ -183,6 +185,11 @@ class MessageIndex:
             return None
         row = IndexRow(_unpack_row(rows, at))
         return row if row.chain else None
+
+    def loaded_rows_from(self, seq: Seq, most: int) -> list[RowValues]:
+        """Return up to ``most`` consecutive rows of one page, including empty ones. This never reads the disk."""
+        page, at = self._pages.get(seq // ROWS), seq % ROWS * _ROW_SIZE
+        return [] if page is None else list(_ROW.iter_unpack(page.rows[at : at + most * _ROW_SIZE]))
 
     def append_messages(self, messages: list[StoredMessage], chains: list[int]) -> None:
         """Add index rows for ``messages``, whose sequences must be higher than all indexed sequences.

@@ -7,8 +7,9 @@ A newly stored message is cached in memory. If the stream has a ``BodyStore``, o
 index ``pages`` has one row for each message on disk (docs/decisions/0020). Whether a message is in memory or on disk
 does not affect state hashes, API responses or the results of log entries.
 
-Three modules work on the store's attributes directly: ``stream.paging`` moves messages to disk and saves the index,
-``stream.compaction`` empties sparse segments, and ``stream.incremental`` scans the store in steps.
+Four modules work on the store's attributes directly: ``stream.paging`` moves messages to disk and saves the index,
+``stream.compaction`` empties sparse segments, ``stream.incremental`` scans the store in steps, and ``stream.runs``
+reads many messages at once.
 """
 
 from __future__ import annotations
@@ -354,6 +355,12 @@ class MessageStore(Home):
             self.failed_reads += 1
             raise LostMessage(message.seq, _ERASED)
         return body
+
+    def holds_all(self, seqs: list[Seq]) -> bool:
+        """Return whether each sequence in ``seqs`` has a message."""
+        if seqs and self.num_deleted == 0 and len(self) > 0:
+            return self.first_seq <= min(seqs) and max(seqs) <= self.last_seq
+        return all(seq in self for seq in seqs)
 
     def get_existing_message(self, seq: Seq) -> StoredMessage:
         """Return the message at ``seq``, which must exist."""

@@ -10,11 +10,14 @@ _DIGITS_SAFE: Final = 18
 """The largest number of decimal digits that is guaranteed to fit in a signed 64-bit integer."""
 _ZERO: Final = 48
 _NINE: Final = 57
+_IS_INTERPRETED: Final = __file__.endswith((".py", ".pyc"))
 
 
 def parse_u64(digits: bytes) -> int | None:
     """Parse ``digits`` as an unsigned integer. Return None if the input is not numeric or exceeds 64 bits."""
     if len(digits) <= _DIGITS_SAFE:
+        if _IS_INTERPRETED:  # The interpreter is much faster with ``int`` than with a loop.
+            return int(digits) if digits.isdigit() else None
         return _parse_short_number(digits)
     if not digits.isdigit():
         return None

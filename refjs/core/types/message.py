@@ -123,6 +123,10 @@ class StoredMessage:
         self._body = read = body.read_body(self)
         return read
 
+    def set_body(self, body: bytes) -> None:
+        """Keep a body that was read together with others."""
+        self._body = body
+
     def find_loss(self) -> LostMessage | None:
         """Load the body if necessary. Return the error if the body is damaged, or None otherwise.
 

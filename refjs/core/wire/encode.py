@@ -54,7 +54,11 @@ def encode_msg_suffix(reply: Subject, payload: bytes) -> bytes:
 
 def msg(subject: Subject, sid: bytes, reply: Subject, payload: bytes) -> bytes:
     """Encode a message without headers as ``MSG``. An empty ``reply`` omits the reply subject."""
-    return encode_msg_with_prefix(head(subject, sid), reply, payload)
+    size = len(payload)
+    line_end = SIZE_LINES[size] if size < SIZE_LINES_KEPT else b"%d\r\n" % size
+    if reply:
+        return b"MSG %b %b %b %b%b\r\n" % (subject, sid, reply, line_end, payload)
+    return b"MSG %b %b %b%b\r\n" % (subject, sid, line_end, payload)
 
 
 def hmsg(subject: Subject, sid: bytes, reply: Subject, header_size: int, body: bytes) -> bytes:

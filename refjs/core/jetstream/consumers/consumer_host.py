@@ -566,19 +566,21 @@ class ConsumerHost(Worker):
 
         A message is skipped if it was acknowledged or removed while the batch was being committed.
         """
-        made = 0
+        stored: list[StoredMessage] = []
+        outgoing: list[Message] = []
         for index, message in enumerate(decision.messages):
+            made = len(stored)
             if made < len(deliveries) and deliveries[made].seq == message.seq:
                 pin = decision.pins[index] if decision.pins else None
-                self._send_message(message, deliveries[made], decision.targets[index], pin)
-                made += 1
+                stored.append(message)
+                outgoing.append(self._build_message(message, deliveries[made], decision.targets[index], pin))
             else:
                 self.service.give_back(decision, index)
-        assert made == len(deliveries), "the committed deliveries must follow the planned order"
-        self.service.on_batch_sent()
+        assert len(stored) == len(deliveries), "the committed deliveries must follow the planned order"
+        self.service.send(stored, outgoing)
         self._send_post_delivery_statuses(decision)
 
-    def _send_message(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> None:
+    def _build_message(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> Message:
         reply = b"%b%d.%d.%d.%d.%d" % (
             self._ack_prefix,
             delivery.deliveries,
@@ -595,8 +597,7 @@ class ConsumerHost(Worker):
             header_size, body = len(block), block + body[header_size:]
         outgoing = Message(message.subject, reply, header_size, body)
         outgoing.target = target
-        self.engine.router.queue_server_message(self.account, outgoing)
-        self.service.sent(message, target)
+        return outgoing
 
     def _send_post_delivery_statuses(self, decision: Decision) -> None:
         for target, block in decision.after:

@@ -16,12 +16,12 @@ from refjs.core.consumer.request_queue import PullRequest
 from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.core.stream.search import next_matching_message
 from refjs.core.stream.store import MessageStore
-from refjs.core.types.message import StoredMessage
+from refjs.core.types.message import Message, StoredMessage
 from refjs.core.types.records import PinnedClient
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
 
-_ACK_SUBJECT_TYPICAL: Final = 100
+ACK_SUBJECT_TYPICAL: Final = 100
 
 Status: TypeAlias = tuple[Subject, bytes]
 """A status message, given as its destination subject and its header block."""
@@ -167,15 +167,12 @@ class DeliveryService(ABC):
         """Return the next batch of messages, limited to the number that the clients can receive."""
 
     @abstractmethod
-    def sent(self, message: StoredMessage, target: Subject) -> None:
-        """Record that ``message`` was sent to ``target``."""
+    def send(self, stored: list[StoredMessage], outgoing: list[Message]) -> None:
+        """Send a batch, which may be empty. Each of the ``outgoing`` messages was built from one in ``stored``."""
 
     @abstractmethod
     def update_ack_subject_format(self, stream: str) -> None:
         """Switch to the format of reply subjects that the server's options now select (CFG-RLD-008)."""
-
-    def on_batch_sent(self) -> None:  # noqa: B027 - only push consumers override this
-        """Record that a whole batch has been sent."""
 
     def pinned(self) -> PinnedClient | None:
         """Return the priority group state for consumer info, or None if the consumer has no groups (CON-PRI-006)."""
@@ -221,7 +218,15 @@ class DeliveryService(ABC):
 
 def delivered_size(message: StoredMessage) -> int:
     """Return the approximate size of a delivered message in bytes, including its subject and ack subject."""
-    return len(message.subject) + _ACK_SUBJECT_TYPICAL + len(message.body)
+    return len(message.subject) + ACK_SUBJECT_TYPICAL + message.size
+
+
+def total_delivered_size(messages: list[StoredMessage]) -> int:
+    """Return the sum of ``delivered_size`` for ``messages``."""
+    size = ACK_SUBJECT_TYPICAL * len(messages)
+    for message in messages:
+        size += len(message.subject) + message.size
+    return size
 
 
 def idle_heartbeat(consumer: Consumer, scanned: Seq, extra: list[tuple[bytes, bytes]] | None = None) -> bytes:

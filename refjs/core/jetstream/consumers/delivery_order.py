@@ -10,6 +10,7 @@ from typing import Final, final
 
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.storage.body_store import UnreadableMessage
+from refjs.core.stream.runs import list_run, read_run_bodies
 from refjs.core.stream.search import next_matching_message
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import AckPolicy
@@ -20,6 +21,11 @@ _GAP_MIN: Final[Nanos] = MILLISECOND
 """A consumer that replays messages at their original speed does not delay a message if the interval since the previous
 message is this short or shorter.
 """
+RUN_MIN: Final = 8
+"""Fewer messages than this are cheaper to read one by one."""
+_RUN_MAX: Final = 256
+_SPARSE: Final = 4
+"""Runs save nothing if fewer than one in this many messages match the consumer's filters."""
 
 
 @final
@@ -91,6 +97,7 @@ class DeliveryOrder:
         self._taken = 0
         self._candidate: StoredMessage | None = None
         self._is_new = False
+        self._takes_runs = pace is None and not consumer.first
         self.losses: list[LostMessage] = []
         """The messages that could not be read from disk.
 
@@ -164,6 +171,35 @@ class DeliveryOrder:
         self._candidate = None
         self._taken += 1
 
+    def max_run_length(self) -> int:
+        """Return how many messages ``take_run`` may take now, or 0. Call it directly after ``take``."""
+        consumer = self.consumer
+        most = min(consumer.num_pending - self._new, _RUN_MAX) if self._is_new and self._takes_runs else 0
+        if most >= RUN_MIN and consumer.config.ack_policy is not AckPolicy.NONE and consumer.config.max_ack_pending > 0:
+            most = min(most, consumer.config.max_ack_pending - len(consumer.pending) - self._new)
+        return most if most >= RUN_MIN else 0
+
+    def take_run(self, most: int, room: int = -1, overhead: int = 0) -> list[StoredMessage]:
+        """Add up to ``most`` new messages to the batch. Repeated calls of ``peek`` and ``take`` would add the same.
+
+        Unless ``room`` is negative, the messages fit into that many bytes. Each counts with its subject, its body and
+        ``overhead``.
+        """
+        messages = list_run(self.store, self._seq, most)
+        if self.consumer.filters:
+            listed = len(messages)
+            wanted = {subject: self.consumer.wants(subject) for subject in dict.fromkeys([m.subject for m in messages])}
+            messages = [message for message in messages if wanted[message.subject]]
+            self._takes_runs = len(messages) * _SPARSE >= listed
+        messages = read_run_bodies(self.store, messages if room < 0 else _fit_into(messages, room, overhead))
+        if messages:
+            self._seq, self.scanned = messages[-1].seq + 1, messages[-1].seq - 1
+            self._new += len(messages)
+            self._taken += len(messages)
+        else:  # Large or unreadable messages would make every further attempt a waste.
+            self._takes_runs = False
+        return messages
+
     def ack_numbers_size(self) -> int:
         """Return the length in bytes of the numbers in the next message's ack subject (CON-DLV-001)."""
         message, consumer = self._candidate, self.consumer
@@ -227,3 +263,11 @@ class DeliveryOrder:
         if consumer.config.ack_policy is AckPolicy.NONE or limit <= 0:
             return True
         return len(consumer.pending) + self._new < limit
+
+
+def _fit_into(messages: list[StoredMessage], room: int, overhead: int) -> list[StoredMessage]:
+    for count, message in enumerate(messages):
+        room -= len(message.subject) + message.size + overhead
+        if room < 0:
+            return messages[:count]
+    return messages

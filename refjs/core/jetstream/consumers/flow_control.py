@@ -33,6 +33,13 @@ class FlowControl:
         self._unconfirmed += size
         return not self.asked and self._unconfirmed > self._window // 2
 
+    def try_add_sent(self, size: int) -> bool:
+        """Record that ``size`` bytes were sent and return True, unless they would make a flow control request due."""
+        if not self.asked and self._unconfirmed + size > self._window // 2:
+            return False
+        self._unconfirmed += size
+        return True
+
     def start_request(self) -> Subject:
         """Start a flow control request, and return the subject on which the client must respond."""
         self.asked = self.prefix + self._rng.token(4)

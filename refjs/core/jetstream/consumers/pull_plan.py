@@ -27,7 +27,7 @@ from typing import Final, final
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.consumer.request_queue import UNBOUNDED, PullRequest, RoundRobin, WaitQueue
 from refjs.core.jetstream.consumers.delivery import Changes, Decision
-from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
+from refjs.core.jetstream.consumers.delivery_order import RUN_MIN, DeliveryOrder
 from refjs.core.jetstream.consumers.priority_groups import Pin, PriorityGroups, effective_policy
 from refjs.core.types.config import PriorityPolicy
 from refjs.core.types.message import StoredMessage
@@ -36,6 +36,8 @@ from refjs.core.types.units import Nanos, Subject
 from refjs.core.wire import headers
 
 _BATCH_MAX: Final = 1000
+_FEW_REQUESTS: Final = 16
+"""A run of messages checks every waiting request, so runs are not used with more requests than this."""
 
 
 @final
@@ -136,6 +138,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
     """
     queue, groups = waiting.queue, waiting.groups
     heard: PullRequest | None = None
+    tries_runs = groups is None
     while True:
         message = order.peek() if len(queue) else None
         request = None if message is None else _drop_stale_pulls_and_peek_next(decision, order, waiting, heard)
@@ -162,6 +165,30 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
             decision.after.append((request.reply, status(b"409 Batch Completed", request)))  # CON-PUL-005
         elif request.bytes_left == 0 and request.waiting:
             queue.remove_request(request)
+        elif tries_runs and request.batch > RUN_MIN:
+            tries_runs = _serve_run(decision, order, waiting)
+
+
+def _serve_run(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
+    """Assign many messages at once, with the same result as ``_serve``. Return False if the requests rule that out.
+
+    The last message of a request is left to ``_serve``, which ends the request.
+    """
+    most, queue = min(order.max_run_length(), _BATCH_MAX - len(decision.messages)), waiting.queue
+    if not most:
+        return True
+    requests = queue.all() if len(queue) <= _FEW_REQUESTS else []
+    if not requests or not all(each.bytes_left < 0 and waiting.listens(each.reply) for each in requests):
+        return False
+    most = min(most, (min([each.batch for each in requests]) - 1) * len(requests))
+    if most >= RUN_MIN:
+        messages = order.take_run(most)
+        served = queue.serve_in_turn(len(messages))
+        decision.messages += messages
+        decision.targets += [each.reply for each in served]
+        decision.requests += served
+        decision.sizes += [0] * len(messages)
+    return True
 
 
 def _drop_stale_pulls_and_peek_next(

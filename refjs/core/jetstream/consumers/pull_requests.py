@@ -20,7 +20,7 @@ from refjs.core.jetstream.consumers.priority_groups import Pin, priority_options
 from refjs.core.jetstream.consumers.pull_plan import Waiting, plan, status
 from refjs.core.jetstream.consumers.reply_subjects import ACK, outgoing_prefix
 from refjs.core.types.config import ConsumerConfig, PriorityPolicy
-from refjs.core.types.message import StoredMessage
+from refjs.core.types.message import Message, StoredMessage
 from refjs.core.types.records import PinnedClient
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Subject
@@ -213,8 +213,18 @@ class PullRequests(DeliveryService):
                 self._queue.schedule_heartbeat(request, self._engine.now)
                 self.send_early_heartbeat(request.reply)
 
-    def sent(self, message: StoredMessage, target: Subject) -> None:
-        self._queue.postpone_heartbeats(target, self._engine.now)
+    def send(self, stored: list[StoredMessage], outgoing: list[Message]) -> None:
+        start, target = 0, outgoing[0].target if outgoing else b""
+        for at, message in enumerate(outgoing):
+            if message.target != target:
+                self._send_run(outgoing[start:at])
+                start, target = at, message.target
+        if outgoing:
+            self._send_run(outgoing[start:] if start else outgoing)
+
+    def _send_run(self, messages: list[Message]) -> None:
+        self._engine.router.queue_run(self._account, messages)
+        self._queue.postpone_heartbeats(messages[0].target, self._engine.now)
 
     def give_back(self, decision: Decision, position: int) -> None:
         request = decision.requests[position]

@@ -7,12 +7,19 @@ from typing import Final, final
 from refjs.core.account.account import Account
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.engine.engine import Engine
-from refjs.core.jetstream.consumers.delivery import Decision, DeliveryService, delivered_size, idle_heartbeat
+from refjs.core.jetstream.consumers.delivery import (
+    ACK_SUBJECT_TYPICAL,
+    Decision,
+    DeliveryService,
+    delivered_size,
+    idle_heartbeat,
+    total_delivered_size,
+)
 from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.core.jetstream.consumers.flow_control import FlowControl
 from refjs.core.jetstream.consumers.reply_subjects import FLOW, outgoing_prefix
 from refjs.core.types.config import AckPolicy
-from refjs.core.types.message import StoredMessage
+from refjs.core.types.message import Message, StoredMessage
 from refjs.core.types.units import SECOND, Nanos, Subject
 from refjs.core.wire import headers
 
@@ -97,6 +104,12 @@ class PushDelivery(DeliveryService):
             order.take()
             decision.messages.append(message)
             size += delivered_size(message)
+            most = 0 if rate_limit else min(order.max_run_length(), _BATCH_MAX - len(decision.messages))
+            left = (_BATCH_BYTES if room is None else min(room, _BATCH_BYTES)) - size
+            if most and left > 0:
+                run = order.take_run(most, left, ACK_SUBJECT_TYPICAL)
+                decision.messages += run
+                size += total_delivered_size(run)
         decision.targets = [target] * len(decision.messages)
         if not decision.messages:
             self._request_ack_for_burst()
@@ -159,17 +172,23 @@ class PushDelivery(DeliveryService):
         if self._consumer.config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending):
             self._send_flow_control_request()
 
-    def sent(self, message: StoredMessage, target: Subject) -> None:
-        self._last_sent = self._engine.now
-        if self._flow_control is None:
-            return
-        config = self._consumer.config
-        if config.ack_policy is AckPolicy.FLOW_CONTROL and config.idle_heartbeat > _BURST_ENDS_AFTER:
-            self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
-        if self._flow_control.add_sent_and_check_request_due(delivered_size(message)):
-            self._send_flow_control_request()
+    def send(self, stored: list[StoredMessage], outgoing: list[Message]) -> None:
+        router, flow_control, config = self._engine.router, self._flow_control, self._consumer.config
+        if stored:
+            self._last_sent = self._engine.now
+            has_slow_heartbeat = flow_control is not None and config.idle_heartbeat > _BURST_ENDS_AFTER
+            if config.ack_policy is AckPolicy.FLOW_CONTROL and has_slow_heartbeat:
+                self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
+        if flow_control is None or flow_control.try_add_sent(total_delivered_size(stored)):
+            router.queue_run(self._account, outgoing)
+        else:  # The request follows the message that makes it due.
+            for at, message in enumerate(stored):
+                router.queue_server_message(self._account, outgoing[at])
+                if flow_control.add_sent_and_check_request_due(delivered_size(message)):
+                    self._send_flow_control_request()
+        self._request_ack_if_at_max_ack_pending()
 
-    def on_batch_sent(self) -> None:
+    def _request_ack_if_at_max_ack_pending(self) -> None:
         """Send a flow control request if ``max_ack_pending`` blocks delivery (CON-PSH-007).
 
         Only a consumer with the ack policy ``flow_control`` sends a flow control request on reaching
