@@ -214,17 +214,18 @@ class Consumer:
         if entry.revision != self.revision:
             return
         delivered, first_deadline = self.delivered, entry.timestamp + self.ack_wait(1)
-        needs_ack = self.config.ack_policy is not AckPolicy.NONE
+        needs_no_ack = self.config.ack_policy is AckPolicy.NONE
         for seq in entry.seqs:
             if seq >= self.next_seq or seq in self.first:
                 count = 1
                 self._move_past(seq)
             elif seq in self.pending:
-                count = self.deliveries[seq] = self.deliveries.get(seq, 1) + 1
+                count = self.deliveries.get(seq, 1) + 1
+                self.deliveries[seq] = count
             else:
                 continue
             delivered.consumer_seq += 1
-            if not needs_ack:
+            if needs_no_ack:
                 applied.removed.append(seq)
             elif count == 1:
                 self.pending.add(seq, delivered.consumer_seq, first_deadline)
@@ -233,7 +234,7 @@ class Consumer:
             applied.deliveries.append(Delivery(seq, delivered.consumer_seq, count, self.num_pending))
         if applied.deliveries:
             delivered.last_active = entry.timestamp
-            if not needs_ack:
+            if needs_no_ack:
                 self.ack_floor.consumer_seq, self.ack_floor.stream_seq = delivered.consumer_seq, delivered.stream_seq
 
     def _move_past(self, seq: Seq) -> None:

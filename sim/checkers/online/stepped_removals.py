@@ -213,7 +213,7 @@ def judge_stepped_removals() -> Iterator[SteppedRemovals]:
         stack.enter_context(_call_first(StreamHost, "_on_entry_applied", judge.on_applied))
         stack.enter_context(_call_first(stream_api, "select", on_get))
         stack.enter_context(_call_first(DirectGet, "_send_message", on_direct_get))
-        stack.enter_context(_call_first(ConsumerHost, "_send_message", on_delivery))
+        stack.enter_context(_call_first(ConsumerHost, "_build_message", on_delivery))
         stack.enter_context(_call_first(StreamHost, "info", judge.on_count))
         stack.enter_context(_call_first(StreamHost, "_refuse_publish", judge.on_refusal))
         stack.enter_context(_call_first(leader_info, "answer_meta_query_for_stream", on_leader_query))
