@@ -15,16 +15,16 @@ from refjs.core.replica.snapshot_parts import Position
 from refjs.core.types.units import MILLISECOND, Nanos
 
 PARTS_MAX: Final = 64
-"""The largest window, which is 16 MiB with parts of the default size."""
+"""The maximum number of snapshot parts in flight. With the default part size, they hold 16 MiB."""
 _PARTS_NEARBY: Final = 3
 _ROUND_TRIP_PER_PART: Final[Nanos] = 2 * MILLISECOND
 """A short round trip needs few parts. Each further part needs this much of it, which allows about 130 MB/s."""
 _QUEUED_MIN: Final[Nanos] = 20 * MILLISECOND
 """The queueing delay that is always tolerated, so that both servers can work at the same time on a fast link."""
 _FAST_GROWTH: Final = 3
-"""The parts that each acknowledgement adds, which makes the window four times as large with each round trip."""
+"""The number of parts by which each acknowledgement widens the window, which then quadruples in each round trip."""
 _FAST_SHARE: Final = 8
-"""Fast growth needs a delay within this fraction of the longest allowed one, because it can overshoot that much."""
+"""The window grows fast only while this multiple of the delay is still allowed, because fast growth can overshoot."""
 
 
 @final

@@ -88,7 +88,7 @@ class StreamBodies(BodyStore):
         return body, int.from_bytes(origin, "little")
 
     def _extract_body(self, index: int, data: bytes) -> bytes:
-        """Return the body in a record, which is the log entry ``index`` unless that is 0."""
+        """Return the message body in a record. ``index`` is 0 if the record is not a log entry."""
         if index == 0:
             return data[_LABEL_END:] if data.startswith(_LABELLED) else data[MARK_SIZE:]
         body = body_of_encoded_publish(data, MARK_SIZE)

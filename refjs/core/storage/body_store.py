@@ -102,7 +102,7 @@ class BodyStore(ABC):
 
     @abstractmethod
     def read_intact(self, offsets: list[int]) -> list[bytes]:
-        """Return the first blobs at ``offsets``. The result ends early, instead of raising the errors of ``read``."""
+        """Return the blobs at ``offsets``. If one cannot be read, return a shorter list instead of raising an error."""
 
     @abstractmethod
     def mark_in_use(self, offset: int, size: int) -> None:

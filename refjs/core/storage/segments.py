@@ -644,7 +644,7 @@ class Segments:
         return record.number, self._decrypt_record(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
 
     def read_cached(self, locations: list[int], start: int) -> list[tuple[int, bytes]]:
-        """Do the same as ``read`` from ``locations[start]`` on, as far as the read-ahead cache has intact records."""
+        """Return the records from ``locations[start]`` on. Stop at one that is damaged or not in the read cache."""
         if start == len(locations) or self._cipher is not None or locations[start] & IN_ENTRY or not locations[start]:
             return []
         number = locations[start] >> SEGMENT_SHIFT

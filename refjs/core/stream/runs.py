@@ -1,7 +1,7 @@
 """Reading a run of consecutive messages, which costs much less than reading each message alone.
 
 A run may end early: at the end of an index page, or before a message that cannot be read. Nothing here reports damage.
-The caller reads the next message in the ordinary way, which loads the next page or reports the damage.
+The caller then fetches the next message alone. That read loads the next index page, or reports the damage.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from refjs.core.types.units import Seq
 
 
 def list_run(store: MessageStore, start: Seq, most: int) -> list[StoredMessage]:
-    """Return the messages among at most ``most`` sequences from ``start`` on, without reading the disk."""
+    """Return the stored messages from ``start`` on, without reading the disk. At most ``most`` sequences are tried."""
     pages, chains = store.pages, store.chains
     if pages is None or start >= pages.end:
         cached = store.cached
@@ -30,7 +30,7 @@ def list_run(store: MessageStore, start: Seq, most: int) -> list[StoredMessage]:
 
 
 def read_run_bodies(store: MessageStore, messages: list[StoredMessage]) -> list[StoredMessage]:
-    """Read the bodies of messages from one ``list_run``. Return the messages before the first unreadable one."""
+    """Load the bodies of messages that ``list_run`` returned. Return the messages before the first unreadable one."""
     if store.body_store is None or not messages or messages[0].seq in store.cached:
         return messages
     count = 0

@@ -168,7 +168,7 @@ class DeliveryService(ABC):
 
     @abstractmethod
     def send(self, stored: list[StoredMessage], outgoing: list[Message]) -> None:
-        """Send a batch, which may be empty. Each of the ``outgoing`` messages was built from one in ``stored``."""
+        """Send the deliveries in ``outgoing``, if any. ``stored`` holds the stream's messages, in the same order."""
 
     @abstractmethod
     def update_ack_subject_format(self, stream: str) -> None:

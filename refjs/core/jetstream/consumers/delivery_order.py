@@ -180,7 +180,7 @@ class DeliveryOrder:
         return most if most >= RUN_MIN else 0
 
     def take_run(self, most: int, room: int = -1, overhead: int = 0) -> list[StoredMessage]:
-        """Add up to ``most`` new messages to the batch. Repeated calls of ``peek`` and ``take`` would add the same.
+        """Add up to ``most`` new messages to the batch at once, instead of calling ``peek`` and ``take`` for each.
 
         Unless ``room`` is negative, the messages fit into that many bytes. Each counts with its subject, its body and
         ``overhead``.

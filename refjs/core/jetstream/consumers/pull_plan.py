@@ -170,7 +170,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
 
 
 def _serve_run(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
-    """Assign many messages at once, with the same result as ``_serve``. Return False if the requests rule that out.
+    """Assign many messages at once, as ``_serve`` would one by one. Return False if the requests do not allow it.
 
     The last message of a request is left to ``_serve``, which ends the request.
     """
