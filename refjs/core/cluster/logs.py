@@ -85,8 +85,7 @@ class EarlyVotes:
 
     The first candidate of a new group requests votes immediately, and a group with empty logs needs a vote from every
     member. With the vote request buffered, a slower server can vote as soon as it has opened the group, instead of
-    waiting seconds for the next request. Raft messages other than vote requests need no buffering, because they are
-    resent promptly.
+    waiting seconds for the next request.
     """
 
     def __init__(self) -> None:
@@ -103,6 +102,34 @@ class EarlyVotes:
     def pop_vote_requests(self, group: str) -> list[RequestVote]:
         """Return and clear the buffered vote requests for ``group``."""
         return list(self._waiting.pop(group, {}).values()) if self._waiting else []
+
+
+@final
+class EarlyProbes:
+    """Buffers the leader's latest probe for Raft groups that are not yet open on this server.
+
+    A leader probes a new replica at once, and repeats the probe only with its next heartbeat. A buffered probe is given
+    only to an empty log, which rejects it. Its entries are therefore not needed, and an old probe can do no harm.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, AppendEntries] = {}
+
+    def buffer_probe(self, group: str, probe: AppendEntries) -> None:
+        """Buffer ``probe`` without its entries, unless an empty log would accept it."""
+        if probe.prev_index:
+            if group not in self._waiting and len(self._waiting) == GROUPS_MAX:
+                del self._waiting[next(iter(self._waiting))]
+            self._waiting[group] = AppendEntries(
+                probe.source, probe.target, probe.term, probe.prev_index, probe.prev_term, probe.commit, []
+            )
+
+    def deliver_probe(self, group: Group, now: Nanos) -> None:
+        """Give the buffered probe to a group that has opened, if this server is joining that group."""
+        raft = group.raft
+        probe = self._waiting.pop(group.name, None) if self._waiting and raft.state.open else None
+        if probe is not None and raft.last_index == 0 and raft.me not in raft.peers:
+            raft.step(probe, now)
 
 
 @final
@@ -135,6 +162,7 @@ class ClusterLogs(Logs):
         self.timers = Timers()
         """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
+        self._early_probes = EarlyProbes()
         self._founders = WaitingFounders()
         self._old_unopened: set[str] = set()
         """The groups of the streams that were not new when this server learnt of them, and that it could not open."""
@@ -450,13 +478,14 @@ class ClusterLogs(Logs):
         return not files.is_in_memory
 
     def receive_raft_message(self, message: GroupMessage) -> None:
-        """Deliver a Raft message to its group. Buffer a vote request if the group is not open yet."""
+        """Deliver a Raft message to its group. Buffer a vote request or a probe if the group is not open yet."""
         group = self.groups.get(message.group)
         if self._should_ignore_server(message.group, group, message.message.source):
             return
         if group is None or not group.raft.state.open:
             self._early_votes.buffer_vote_request(message.group, message.message)
             if isinstance(message.message, AppendEntries):
+                self._early_probes.buffer_probe(message.group, message.message)
                 self.unreadable.record_leader_contact(message.group, self.now)
         elif isinstance(message.message, InstallSnapshot) and _is_snapshot_offer(message.message):
             known = group.work.offer
@@ -496,10 +525,11 @@ class ClusterLogs(Logs):
         return self.now < meta.state.heard_at + timeout and (not meta.leader or meta.leader in meta.peers)
 
     def on_group_fsync_done(self, group: Group, ticket: int) -> None:
-        """Report a completed fsync to a group, and deliver any vote requests that were buffered for the group."""
+        """Report a completed fsync to a group, and deliver any messages that were buffered for the group."""
         group.raft.synced(ticket, self.now)
         for request in self._early_votes.pop_vote_requests(group.name):
             group.raft.step(request, self.now)
+        self._early_probes.deliver_probe(group, self.now)
         group.schedule_if_work_pending()
 
     def _choose_first_election_candidate(self, assignment: AssignStream, *, is_new: bool) -> str:

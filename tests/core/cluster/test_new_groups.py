@@ -1,4 +1,4 @@
-"""A new stream elects a leader quickly, although its servers learn of it at different times."""
+"""A new stream or replica starts quickly, although its servers learn of it at different times."""
 
 from __future__ import annotations
 
@@ -83,3 +83,29 @@ def test_a_server_that_missed_the_creation_of_a_stream_helps_to_elect_its_next_l
     net.start(absent)
     net.run(40 * SECOND)
     assert net.connect(absent).store("S", b"y")["seq"] == 2
+
+
+def test_probe_before_the_assignment_starts_the_catch_up_on_arrival() -> None:
+    """A new replica that is probed before it knows of the scale-up does not wait for the leader's next heartbeat."""
+    net = cluster()
+    client = net.connect(net.leader())
+    for number in range(6):
+        config = {"name": f"S{number}", "subjects": [f"s.{number}"]}
+        created = client.ask(f"$JS.API.STREAM.CREATE.S{number}", json.dumps(config).encode())
+        net.run(150 * MILLISECOND)
+        answer = client.answer(created)
+        assert answer is not None
+        busy = (net.leader(), json.loads(answer.payload)["cluster"]["leader"])
+        late, reported = next(each for each in net.followers() if each not in busy), list[PeerMessage]()
+        net.loses = partial(held_back, late, reported)
+        client.ask(f"$JS.API.STREAM.UPDATE.S{number}", json.dumps({**config, "num_replicas": 3}).encode())
+        net.run(20 * MILLISECOND)
+        net.loses = lambda _source, _target, _message: False
+        for message in reported:
+            net.deliver(late, message)
+        net.run(50 * MILLISECOND)
+        asked_for_info = client.ask(f"$JS.API.STREAM.INFO.S{number}", b"")
+        net.run(10 * MILLISECOND)
+        info = client.answer(asked_for_info)
+        assert info is not None
+        assert [each.get("lag", 0) for each in json.loads(info.payload)["cluster"]["replicas"]] == [0, 0]
