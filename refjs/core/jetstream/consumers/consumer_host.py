@@ -552,14 +552,23 @@ class ConsumerHost(Worker):
             self._searches = True
         if retries and (requeued or isinstance(entry, Nak)):
             self._idle.note_redelivery_due(self.engine.now)
-        decision = self._in_flight
+        decision, is_settled = self._in_flight, False
         if isinstance(entry, Deliver) and decision is not None:
             self._in_flight = None
             self._deliver(decision, outcome.deliveries)
-        if self.service.is_yielding():
+            is_settled = len(outcome.deliveries) == len(decision.messages) and self._has_nothing_left_to_pull()
+        if is_settled or self.service.is_yielding():
             self._set_timer()
         else:
             self.wake()
+
+    def _has_nothing_left_to_pull(self) -> bool:
+        """Return whether a pull consumer needs no further delivery pass after all its planned messages were sent."""
+        if self._watched or self._changes.anything or self._changes.retry:
+            return False
+        # Heartbeats report how far the stream has been searched, so even a message on another subject needs a pass.
+        is_searched = self._changes.last_seq == self.group.replica.stream.store.last_seq
+        return (is_searched and not self.consumer.num_pending) or self.service.has_no_waiting_requests()
 
     def _deliver(self, decision: Decision, deliveries: list[Delivery]) -> None:
         """Send the messages of a committed delivery batch to the clients.
@@ -639,5 +648,8 @@ class ConsumerHost(Worker):
             deadlines += [self._next_advance_time_deadline(), self.service.next_deadline()]
             deadlines.append(None if self._pace is None else self._pace.next_at)
         deadlines.append(self._pause.deadline())
-        known = [deadline for deadline in deadlines if deadline is not None]
-        self.engine.timers.set(self._timer, max(min(known), self.engine.now) if known else None)
+        first = None
+        for deadline in deadlines:
+            if deadline is not None and (first is None or deadline < first):
+                first = deadline
+        self.engine.timers.set(self._timer, None if first is None else max(first, self.engine.now))
