@@ -30,6 +30,8 @@ class DuplicateWindow:
         self.ages: deque[bytes] = deque()
         """The message IDs, oldest first. A restore can leave them unsorted until ``_sort_by_timestamp`` runs."""
         self._newest: Nanos = 0
+        self._oldest: Nanos = 0
+        """A lower bound on the timestamps while they are in order, so that ``forget`` rarely looks at an ID."""
         self._is_ordered = True
         self._is_monotonic = True
         """Whether the order of the timestamps is also the order of the sequences."""
@@ -79,9 +81,12 @@ class DuplicateWindow:
 
     def forget(self, now: Nanos) -> None:
         """Drop the message IDs that are older than the duplicate window at the time ``now``."""
+        if self._is_ordered and now - self._oldest < self.window:
+            return
         self._sort_by_timestamp()
         while self.ages and now - self._known[self.ages[0]][0] >= self.window:
             del self._known[self.ages.popleft()]
+        self._oldest = self._known[self.ages[0]][0] if self.ages else 0
 
     def _sort_by_timestamp(self) -> None:
         """Sort the message IDs by timestamp.

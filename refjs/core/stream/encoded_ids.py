@@ -11,7 +11,7 @@ from collections import deque
 from itertools import islice
 from typing import Final, TypeAlias, final
 
-from refjs.core.storage.codec import Writer
+from refjs.core.storage.codec import Writer, encode_varint, zigzag_encode
 from refjs.core.types.units import Nanos, Seq
 
 KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
@@ -34,10 +34,12 @@ class _Block:
     __slots__ = ("count", "data", "last_id", "last_seq")
 
     def __init__(self, msg_ids: list[bytes], known: KnownIds) -> None:
-        writer = Writer()
+        writer, previous, encoded = Writer(), 0, encode_varint(0)
         for msg_id in msg_ids:
             timestamp, seq = known[msg_id]
-            writer.i64(timestamp)
+            if timestamp != previous:  # The messages of one turn share their timestamp, which is slow to encode.
+                previous, encoded = timestamp, encode_varint(zigzag_encode(timestamp))
+            writer.write_raw_bytes(encoded)
             writer.blob(msg_id)
             writer.u64(seq)
         self.data = writer.to_bytes()

@@ -27,3 +27,19 @@ def test_message_id_is_remembered_for_exactly_the_duplicate_window(seed: int) ->
             window.remember(msg_id, seq, now)
             stored[msg_id] = now, seq
         window.check_invariants()
+
+
+@pytest.mark.req("STR-DUP-002")
+@pytest.mark.parametrize("seed", range(5))
+def test_forgetting_drops_exactly_the_expired_ids(seed: int) -> None:
+    """This holds even if timestamps are out of order, as in a restore, and if the window's length changes."""
+    rng, window, now = Random(seed), DuplicateWindow(10), 100
+    stored: dict[bytes, int] = {}
+    for seq in range(1, 200):
+        now += rng.choice([0, 0, 1, 3, 11])
+        stored[b"%d" % seq] = timestamp = now - rng.choice([0] * 6 + [4, 12])
+        window.remember(b"%d" % seq, seq, timestamp)
+        window.window = rng.choice([window.window] * 9 + [0, 5, 10])
+        window.forget(now)
+        stored = {msg_id: at for msg_id, at in stored.items() if now - at < window.window}
+        assert set(window.ages) == set(stored)
