@@ -1,4 +1,4 @@
-"""The core avoids constructs that mypyc accepts and that fail at run time. ``make compiled`` repeats these tests."""
+"""The core avoids constructs that are slow, or that fail only when compiled. ``make compiled`` repeats these tests."""
 
 from __future__ import annotations
 
@@ -34,3 +34,16 @@ def test_no_function_of_the_core_binds_two_exception_types_to_one_name() -> None
                 if len(bound) > len(dict(bound)):
                     reused.append(f"{path.name}: {function.name}")
     assert reused == []
+
+
+def test_every_class_of_the_core_with_30_attributes_has_slots() -> None:
+    """Without slots, CPython then moves the attributes to a dictionary. Two such classes slowed a publish by 5 %."""
+    slow = []
+    for path in Path(refjs.core.__file__).parent.rglob("*.py"):
+        for kind in ast.parse(path.read_text(encoding="utf-8")).body:
+            if isinstance(kind, ast.ClassDef):
+                stored = [each for each in ast.walk(kind) if isinstance(getattr(each, "ctx", None), ast.Store)]
+                names = {ast.unparse(each) for each in stored if not isinstance(each, ast.Subscript)}
+                if "__slots__" not in names and sum(name.rpartition(".")[0] == "self" for name in names) >= 30:
+                    slow.append(kind.name)
+    assert slow == []

@@ -202,7 +202,8 @@ class Broker:
 
     def take(self, event: Event, now: Nanos) -> None:
         """Handle ``event``, but leave any follow-up work for a later call to ``run_until_idle``."""
-        self.engine.now = max(self.engine.now, now)
+        if now > self.engine.now:  # noqa: PLR1730 - ``max`` would cost a call per event
+            self.engine.now = now
         if now >= self._measure_at:
             self._refill_disk_reserve(now)
         if isinstance(event, Received):  # Under mypyc, isinstance is faster than a match statement.

@@ -79,6 +79,13 @@ class Hooks:
 class Engine:
     """The components that all services of a broker share. ``now`` is the time of the event being handled."""
 
+    __slots__ = (
+        "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
+        "checks", "closed", "cluster_view", "crypto", "fast_batches_open", "gates", "hooks", "incremental",
+        "is_jetstream_ended", "lines", "logs", "now", "options", "postponed", "profile", "rng", "router", "secrets",
+        "shutdown_hooks", "timers", "zones",
+    )  # fmt: skip
+
     def __init__(  # noqa: PLR0913, PLR0915, PLR0917 - one argument and one statement per shared component
         self,
         hooks: Hooks,

@@ -276,7 +276,8 @@ class Stream:
         consumer is interested in consumes a sequence number but is not stored. If ``checked`` is true, the message was
         validated as part of its atomic batch and is not checked again.
         """
-        self.timestamp = max(self.timestamp, entry.timestamp)
+        if entry.timestamp > self.timestamp:  # noqa: PLR1730 - ``max`` would cost a call per message
+            self.timestamp = entry.timestamp
         if self.window.ages:
             self.window.forget(entry.timestamp)
         if self.takes_any and wanted and not entry.header_size:

@@ -102,6 +102,13 @@ class _Phase(Enum):
 class SourceReader(Worker):
     """Copies messages from one origin stream; ``key`` identifies the source, or is ``MIRROR`` for a mirror."""
 
+    __slots__ = (
+        "_account", "_answering", "_delivery", "_early", "_engine", "_error", "_failures", "_flow", "_group", "_heard",
+        "_held", "_held_until", "_identity", "_in_flight", "_is_new_origin", "_kind", "_lag", "_level", "_made",
+        "_name", "_phase", "_seq", "_stalls", "_subscriptions", "_timer", "_transforms", "_unheard", "_was_refused",
+        "key", "source",
+    )  # fmt: skip
+
     def __init__(self, engine: Engine, account: Account, group: SourcingGroup, source: StreamSource, key: str) -> None:
         self.source = source
         self.key = key

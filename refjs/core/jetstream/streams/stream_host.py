@@ -68,13 +68,7 @@ from refjs.core.replica.entries import (
     RestorePart,
 )
 from refjs.core.replica.metadata_entries import AssignStream
-from refjs.core.replica.outcomes import (
-    BatchStored,
-    ConsumerMade,
-    GroupOutcome,
-    PublishOutcomes,
-    list_rollup_purges,
-)
+from refjs.core.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, list_rollup_purges
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.log import Log
@@ -113,6 +107,13 @@ _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 @final
 class StreamHost(SweptStream):
     """One stream hosted on this server."""
+
+    __slots__ = (
+        "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_expiry",
+        "_forgotten", "_held", "_listening_to", "_mapping", "_pending_answers", "_rollups", "_scheduler", "_sources",
+        "_subscriptions", "_was_open", "account", "advisories", "assignment", "consumers", "engine", "fast_batches",
+        "gate", "leading", "log", "name", "pending_changes", "quota", "replica", "restoring",
+    )  # fmt: skip
 
     def __init__(
         self, engine: Engine, account: Account, assignment: AssignStream, config: StreamConfig, quota: AccountQuota
@@ -650,13 +651,14 @@ class StreamHost(SweptStream):
 
     def _on_message_stored(self, stored: Stored) -> None:
         """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
-        message = stored.message
+        message, stream = stored.message, self.replica.stream
         if self.consumers:
             for consumer in self.replica.consumers_for_subject(message.subject):
                 self.engine.wake(self.consumers[consumer.name])
-        if message.header_size or (self._expiry.timer.deadline is None and self.replica.stream.config.max_age):
+        may_have_ttl = message.header_size and stream.expiry.honours_ttl
+        if may_have_ttl or (stream.config.max_age and self._expiry.timer.deadline is None):
             self._expiry.schedule_next_expiry()
-        if self.replica.stream.schedules.fired:
+        if stream.schedules.fired:
             self._scheduler.stored(message)
         if self._mapping is not None:
             self._mapping.republish_message(stored)
@@ -733,7 +735,7 @@ class PublishBuffer:
 
     def _propose_buffered_messages(self) -> None:
         messages, publishers = self._messages, self._publishers
-        self.forget()
+        self._messages, self._publishers = [], []
         if len(messages) == 1:
             self._propose(messages[0], publishers)
         elif messages:
@@ -784,7 +786,7 @@ class PubAcks:
         if isinstance(outcome, Stored):
             message = outcome.message
             total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
-            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
+            self._router.post(self._account, reply, b"", 0, b"%b%d%b}" % (self.prefix, message.seq, total))
         elif body := encode_unstored_ack(self._name, self.prefix, outcome):
             self.send_raw(reply, body)
 
