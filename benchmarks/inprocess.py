@@ -21,6 +21,8 @@ from refjs.testing.virtual import VirtualServer
 
 _CONNECT = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n'
 _STEPS = 20_000
+_RUNS = 7
+"""A run of the broker can take only 20 ms, so one run would mostly measure noise. The best run is reported."""
 _QUICK_DIVISOR = 10
 _STATES = 100_000
 _TIMEOUT = 60.0
@@ -44,8 +46,9 @@ def figures(only: str, *, quick: bool, timeout: float = _TIMEOUT) -> list[Figure
         ("broker, one JetStream publish a step", "steps/s", _stream_steps),
         ("explorer on the Raft model", "states/s", _explored),
     ]
-    taken = [(name, unit, measure(quick)) for name, unit, measure in rows if only in name]
-    core = [Figure(name, unit, value) for name, unit, value in taken if value is not None]
+    runs = range(1 if quick else _RUNS)
+    taken = [(name, unit, max(measure(quick) or 0 for _ in runs)) for name, unit, measure in rows if only in name]
+    core = [Figure(name, unit, value) for name, unit, value in taken if value]
     return core + _simulator(only, 0 if quick else timeout)
 
 
