@@ -82,7 +82,7 @@ def get_directly(stream: Stream, request: GetRequest) -> DirectReply:
         return DirectReply(status="408 Empty Request")
     if (
         request.has_conflict()
-        or (request.last_by_subj and (request.batch or request.multi_last))
+        or (request.last_by_subj and (request.batch > 0 or request.multi_last))
         or (request.next_by_subj and request.multi_last)
         or (request.up_to_seq and request.up_to_time is not None)
     ):

@@ -449,6 +449,14 @@ def test_core_and_reference_agree_on_a_trace_that_a_search_found(name: str) -> N
     assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
 
 
+@pytest.mark.req("STR-DIR-004", "STR-DIR-008")
+def test_direct_get_of_a_last_message_with_a_negative_batch_is_no_conflict() -> None:
+    """Only a positive batch conflicts with ``last_by_subj``."""
+    found = read(Path(__file__).with_name("found") / "reference-last-by-subject-with-negative-batch.json")
+    comparison = Comparison(found)
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
+
+
 @pytest.mark.parametrize("path", sorted(Path(__file__).parent.glob("found/race-*.json")), ids=lambda path: path.stem)
 def test_core_and_reference_agree_where_nats_server_depends_on_timing(path: Path) -> None:
     """docs/lists/nats-server-bugs.md describes each of these traces."""
