@@ -19,14 +19,12 @@ _RARE: Final = 3
 
 @unique
 class Side(StrEnum):
-    """The server with which refjs agrees. On a degraded cluster, refjs is not asked."""
+    """The server with which refjs agrees. On a degraded cluster, refjs is not asked about most differences."""
 
     CONTROL = "control"
     CANDIDATE = "candidate"
     NEITHER = "neither"
     UNASKED = "unasked"
-    AVAILABLE = "available"
-    """The candidate serves a request that the control does not."""
 
 
 @final
@@ -41,7 +39,7 @@ class Counts(NamedTuple):
     @property
     def is_fix(self) -> bool:
         """Whether the candidate is probably right, so that the difference does not fail a run."""
-        return self.side in (Side.CANDIDATE, Side.AVAILABLE)
+        return self.side is Side.CANDIDATE
 
     def add_round(self, *, on_candidate: bool, on_control: bool) -> Counts:
         """Return the counts after one more play on each server."""
@@ -74,5 +72,5 @@ class Counts(NamedTuple):
         """Return both counts and the opinion of refjs."""
         opinion = "neither server" if self.side is Side.NEITHER else f"the {self.side}"
         plays = f"{self.candidate} of {self.rounds} plays, and the control in {self.control} of {self.rounds}"
-        verdict = {Side.UNASKED: "", Side.AVAILABLE: " The candidate is more available."}
-        return f"The candidate did this in {plays}.{verdict.get(self.side, f' refjs agrees with {opinion}.')}"
+        verdict = "" if self.side is Side.UNASKED else f" refjs agrees with {opinion}."
+        return f"The candidate did this in {plays}.{verdict}"

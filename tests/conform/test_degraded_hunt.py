@@ -84,6 +84,19 @@ def test_an_unanswered_request_is_a_finding_only_if_the_control_answers_it() -> 
     ]
 
 
+def test_a_publish_that_is_acknowledged_without_a_quorum_is_a_finding() -> None:
+    """A request that the control leaves unanswered is a probable fix only if refjs serves it too."""
+    (finding,), _ = search(answer_publishes_with({"seq": 3}), answer_publishes_with(UNAVAILABLE), "no quorum")
+    assert not finding.is_fix
+    assert finding.describe_plays().endswith("refjs agrees with the control.")
+
+
+def test_a_probable_fix_shows_each_outcome_under_its_own_server() -> None:
+    """The failure in a probable fix is the control's."""
+    (fix,), _ = search(answer_publishes_with({"seq": 3}), answer_publishes_with(UNAVAILABLE), "stopped")
+    assert (fix.is_fix, fix.reference, fix.answer) == (True, [{"seq": 3}], [UNAVAILABLE])
+
+
 def test_a_difference_in_few_rounds_is_dropped() -> None:
     """Elections make two correct clusters differ now and then."""
     found, rounds = search(answer_publishes_with(UNAVAILABLE, every=5), answer_publishes_with({}), "stopped")

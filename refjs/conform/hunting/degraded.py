@@ -1,8 +1,8 @@
 """Compares a candidate with a control on degraded clusters (``generator.degraded``).
 
 Each round starts one new cluster of each, and plays the same lanes on both. A lane whose outcomes differ joins the
-next rounds of its state, beside new lanes, until the counts prove the difference or rule it out. The candidate is not
-blamed if it serves a request that the control leaves unanswered.
+next rounds of its state, beside new lanes, until the counts prove the difference or rule it out. If the candidate
+serves a request that the control leaves unanswered, refjs says which of them is probably right.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from refjs.conform.clusters.actions import Action, ClusterTrace, Layout, Outcomes, Verb
 from refjs.conform.clusters.comparison import Difference
 from refjs.conform.clusters.lanes import play_lanes
-from refjs.conform.clusters.servers import Processes
+from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import ADVISORIES, UNAVAILABLE, Probe, get_nested_field
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation
@@ -30,6 +30,7 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.reports import failures
+from refjs.core.types.profile import DEFAULT
 
 Lanes: TypeAlias = Sequence[Sequence[Action]]
 Play: TypeAlias = Callable[[Layout, Lanes], list[list[Json]]]
@@ -56,10 +57,12 @@ def play_on_processes(command: str, layout: Layout, lanes: Lanes) -> list[list[J
                     raise ClusterCrashError(each.crash_log() or "", (), is_control=False)
 
 
-def describe_lane_failure(trace: ClusterTrace) -> Deviation:
-    """Return the failure for a lane that ends with its difference."""
+def describe_lane_failure(trace: ClusterTrace, *, is_fix: bool = False) -> Deviation:
+    """Return the failure for a lane that ends with its difference. In a probable fix, the failure is the control's."""
     assert trace.outcomes is not None, "only a lane has outcomes"
     last, expected, actual = trace.actions[-1], trace.outcomes.control, trace.outcomes.candidate
+    if is_fix:
+        expected, actual = actual, expected
     field = next(iter(diff_message_parts({"json": exact_pattern(expected)}, {"json": actual}, {})))
     probe = Probe(last.subject, last.server) if last.do is Verb.LOOK else None
     return failures.failure_from_cluster_diff(Difference(trace, probe, field, expected, actual, 0))
@@ -140,7 +143,8 @@ class DegradedSearch:
             is_proven = counts.chance <= _CHANCE_MAX
             if is_proven:
                 self._proven.add((state.name, symptom))
-                self._report(replace(describe_lane_failure(trace), counts=counts))
+                proof = counts._replace(side=_ask_refjs(trace))
+                self._report(replace(describe_lane_failure(trace, is_fix=proof.is_fix), counts=proof))
             if is_proven or not counts.is_worth_a_round:
                 self.dropped += not is_proven
                 del suspects[symptom]
@@ -159,10 +163,26 @@ class DegradedSearch:
         view = page if last.do is Verb.LOOK else last.name
         symptom = json.dumps([view, differing], sort_keys=True)
         if (state.name, symptom) not in self._proven:
-            is_better = outcomes.control == UNAVAILABLE and get_nested_field(outcomes.candidate, "error") is None
             trace = ClusterTrace(layout=state.layout, actions=lane, outcomes=outcomes)
-            suspect = _Suspect(trace, Counts(Side.AVAILABLE if is_better else Side.UNASKED))
-            self._suspects[state.name].setdefault(symptom, suspect)
+            self._suspects[state.name].setdefault(symptom, _Suspect(trace, Counts(Side.UNASKED)))
+
+
+def _ask_refjs(lane: ClusterTrace) -> Side:
+    """Return the server with which refjs agrees, if only the candidate serves the lane's last request.
+
+    Serving more requests is not always better: a publish must not be acknowledged without a quorum.
+    """
+    assert lane.outcomes is not None, "only a lane has outcomes"
+    if lane.outcomes.control != UNAVAILABLE or not _is_served(lane.outcomes.candidate):
+        return Side.UNASKED
+    ((*_, outcome),) = play_lanes(Cores(lane.layout, DEFAULT), [lane.actions])
+    if _is_served(outcome):
+        return Side.CANDIDATE
+    return Side.CONTROL if outcome == UNAVAILABLE else Side.NEITHER
+
+
+def _is_served(outcome: Json) -> bool:
+    return get_nested_field(outcome, "error") is None
 
 
 def _is_as_good(action: Action, ours: Json, theirs: Json) -> bool:
