@@ -7,6 +7,7 @@ size has a process of its own, for its memory.  ``--write`` updates the tables i
 from __future__ import annotations
 
 import argparse
+import gc
 import json
 import platform
 import resource
@@ -68,6 +69,7 @@ def measure(servers: int, streams: int) -> Row:
         crowd.create_stream(number)
     placing = (process_time() - placing) / streams
     crowd.run(5)
+    gc.collect()  # A full collection that the set-up has made due would otherwise count as the cost of idling.
     idle = crowd.measure_cost_per_sim_second()
     crowd.publish_at_constant_rate(streams)
     crowd.run(1)
