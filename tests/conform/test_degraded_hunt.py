@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Container
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -15,10 +16,12 @@ from refjs.conform.clusters.actions import ClusterTrace, Layout, Verb, cluster_t
 from refjs.conform.clusters.lanes import play_lanes
 from refjs.conform.clusters.servers import Cores
 from refjs.conform.clusters.views import UNAVAILABLE
+from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.degraded import STATES, draw_lane
 from refjs.conform.hunting import degraded
 from refjs.conform.hunting.degraded import DegradedSearch, Lanes, Play, play_on_processes
+from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.matching import Json
 from refjs.conform.reports import scripts
 from refjs.conform.reports.summary import describe_failure
@@ -57,6 +60,19 @@ def answer_publishes_with(outcome: Json, every: int = 1) -> Play:
             ]
             for lane in lanes
         ]
+
+    return play
+
+
+def crash_in_rounds(crashing: Container[int]) -> Play:
+    """Return a cluster that answers every request, except in the rounds in which a server crashes."""
+    rounds = count()
+
+    def play(layout: Layout, lanes: Lanes) -> list[list[Json]]:
+        if next(rounds) in crashing:
+            log = "panic"
+            raise ClusterCrashError(log, (), is_control=False)
+        return answer_publishes_with({})(layout, lanes)
 
     return play
 
@@ -117,6 +133,28 @@ def test_nine_plays_against_one_can_be_the_chance_of_a_random_placement() -> Non
     candidate, control = fail_in_rounds({0, 1, 2, 4, 5, 6, 7, 8, 9, 11}), fail_in_rounds({5, 10, 11, 12})
     found, rounds = search(candidate, control, "stopped")
     assert (found, rounds.dropped) == ([], 1)
+
+
+def test_a_crash_that_repeats_only_on_the_candidate_is_one_finding() -> None:
+    """The second crash has a known cause, and is not confirmed again."""
+    (finding,), rounds = search(crash_in_rounds(range(7)), crash_in_rounds(()), "stopped")
+    assert (finding.fatal, finding.log, finding.counts, rounds.unproven_crashes) == (
+        True,
+        "panic",
+        Counts(Side.CONTROL, 6, 0, 6),
+        [],
+    )
+
+
+@pytest.mark.parametrize(
+    ("on_control", "counts"), [((), Counts(Side.CONTROL, 1, 0, 4)), ((0,), Counts(Side.CONTROL, 1, 1, 1))]
+)
+def test_a_crash_that_does_not_repeat_or_that_the_control_shares_is_no_finding(
+    on_control: Container[int], counts: Counts
+) -> None:
+    """nats-server 2.15.4 has a rare panic, which must not fail the gate of an unrelated change."""
+    found, rounds = search(crash_in_rounds((0,)), crash_in_rounds(on_control), "stopped")
+    assert (found, rounds.unproven_crashes) == ([], [(counts, "panic")])
 
 
 @pytest.mark.long

@@ -38,6 +38,8 @@ Play: TypeAlias = Callable[[Layout, Lanes], list[list[Json]]]
 
 _NEW_LANES: Final = 40
 _FAILED_MAX: Final = 3
+_CRASH: Final = "crash"
+"""The symptom under which a proven crash is recorded."""
 _CHANCE_MAX: Final = 1 / 12_000
 """Eight plays against none are enough. That is stricter than in the other searches, for two reasons.
 
@@ -96,6 +98,8 @@ class DegradedSearch:
         self._suspects: dict[str, dict[str, _Suspect]] = {each.name: {} for each in states}
         self._proven: set[tuple[str, str]] = set()
         self.examined = self.played = self.dropped = 0
+        self.unproven_crashes: list[tuple[Counts, str]] = []
+        """The counts and the log of each crash of the candidate that further rounds have not proven."""
 
     @property
     def unconfirmed(self) -> int:
@@ -120,13 +124,28 @@ class DegradedSearch:
                     state, lanes, theirs = running.pop(ours)
                     self._waiting.append(state)
                     if isinstance(crash := ours.exception(), ClusterCrashError):
-                        self._report(failures.failure_from_cluster_crash(_join_lanes(state, lanes), crash.log))
+                        counts = Counts(Side.CONTROL, control=int(_has_crashed(theirs)))
+                        self._confirm_crash(state, lanes, crash.log, counts, is_over)
                     try:
                         self._judge_round(state, lanes, ours.result(), theirs.result())
                     except TargetError:
                         failed += 1
                         if failed >= _FAILED_MAX and not self.played:
                             raise
+
+    def _confirm_crash(self, state: State, lanes: Lanes, log: str, counts: Counts, is_over: Callable[[], bool]) -> None:
+        """Repeat a round in which the candidate has crashed, and report the crash if the counts prove it."""
+        if (state.name, _CRASH) in self._proven:
+            return
+        while counts.needs_round and not is_over():
+            with ThreadPoolExecutor(2) as pool:
+                ours, theirs = (pool.submit(play, state.layout, lanes) for play in self._plays)
+            counts = counts.add_round(on_candidate=_has_crashed(ours), on_control=_has_crashed(theirs))
+        if counts.is_proven:
+            self._proven.add((state.name, _CRASH))
+            self._report(replace(failures.failure_from_cluster_crash(_join_lanes(state, lanes), log), counts=counts))
+        else:
+            self.unproven_crashes.append((counts, log))
 
     def _choose_lanes(self, state: State, new: int) -> Lanes:
         suspects = [each.trace.actions for each in self._suspects[state.name].values()]
@@ -165,6 +184,10 @@ class DegradedSearch:
         if (state.name, symptom) not in self._proven:
             trace = ClusterTrace(layout=state.layout, actions=lane, outcomes=outcomes)
             self._suspects[state.name].setdefault(symptom, _Suspect(trace, Counts(Side.UNASKED)))
+
+
+def _has_crashed(play: Future[list[list[Json]]]) -> bool:
+    return isinstance(play.exception(), ClusterCrashError)
 
 
 def _ask_refjs(lane: ClusterTrace) -> Side:

@@ -244,6 +244,8 @@ class Searcher:
                 self._is_timed_out_or_orphaned,
             )
         finally:
+            for counts, log in rounds.unproven_crashes:
+                self._report_unproven_crash(counts, log, is_control=False)
             done = self._done._replace(played=rounds.played, examined=rounds.examined, random=rounds.examined)
             self._done = done._replace(unconfirmed=rounds.unconfirmed, dropped={Dropped.CHANCE: rounds.dropped})
 
