@@ -44,8 +44,8 @@ _TIMEOUT_SECONDS: Final = 60.0
 _TICK_SECONDS: Final = 0.01
 """How often something is published meanwhile."""
 _STORED: Final = 20
-_HEAD: Final = """{date}, {count} kills of each kind and {simulated} simulated ones, on {cores} cores with a load
-average of {load:.0f}; seconds from the SIGKILL of the leader:
+_HEAD: Final = """Measured on {date} on {cores} cores, with a load average of {load:.0f}. Each real server had
+{count} kills of each kind, and the simulator had {simulated}. The times are in seconds after the leader's SIGKILL.
 
 | | | least | a quarter | median | three quarters | worst |
 | --- | --- | ---: | ---: | ---: | ---: | ---: |

@@ -48,8 +48,8 @@ system_account: SYS
 """
 _STREAM: Final = {"name": "S", "subjects": ["s"], "num_replicas": 3, "allow_direct": True}
 _WORKER: Final = {"durable_name": "worker", "ack_policy": "explicit", "deliver_policy": "new", "max_ack_pending": -1}
-_HEAD: Final = """{date}, nats-server {release}, {count} step-downs at {rate} requests per second, on {cores} cores
-with a load average of {load:.0f}:
+_HEAD: Final = """Measured on {date} on {cores} cores, with a load average of {load:.0f}. refjs and nats-server
+{release} each had {count} step-downs, while clients sent {rate} requests per second.
 
 | request | refjs: served | refused | unanswered | nats-server: served | refused | unanswered |
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |

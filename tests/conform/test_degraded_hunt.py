@@ -108,7 +108,7 @@ def test_a_publish_that_is_acknowledged_without_a_quorum_is_a_finding() -> None:
 
 
 def test_a_probable_fix_shows_each_outcome_under_its_own_server() -> None:
-    """The failure in a probable fix is the control's."""
+    """In a probable fix, the candidate has the expected outcome and the control has the wrong one."""
     (fix,), _ = search(answer_publishes_with({"seq": 3}), answer_publishes_with(UNAVAILABLE), "stopped")
     assert (fix.is_fix, fix.reference, fix.answer) == (True, [{"seq": 3}], [UNAVAILABLE])
 

@@ -2,7 +2,8 @@
 
 Each round starts one new cluster of each, and plays the same lanes on both. A lane whose outcomes differ joins the
 next rounds of its state, beside new lanes, until the counts prove the difference or rule it out. If the candidate
-serves a request that the control leaves unanswered, refjs says which of them is probably right.
+serves a request that the control leaves unanswered, the search plays that lane on refjs to decide which
+server is probably right.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def play_on_processes(command: str, layout: Layout, lanes: Lanes) -> list[list[J
 
 
 def describe_lane_failure(trace: ClusterTrace, *, is_fix: bool = False) -> Deviation:
-    """Return the failure for a lane that ends with its difference. In a probable fix, the failure is the control's."""
+    """Return the failure for a lane whose last outcome differs. With ``is_fix``, the control counts as wrong."""
     assert trace.outcomes is not None, "only a lane has outcomes"
     last, expected, actual = trace.actions[-1], trace.outcomes.control, trace.outcomes.candidate
     if is_fix:
@@ -99,7 +100,7 @@ class DegradedSearch:
         self._proven: set[tuple[str, str]] = set()
         self.examined = self.played = self.dropped = 0
         self.unproven_crashes: list[tuple[Counts, str]] = []
-        """The counts and the log of each crash of the candidate that further rounds have not proven."""
+        """The counts and the log of each crash that the replays have not confirmed."""
 
     @property
     def unconfirmed(self) -> int:
@@ -134,7 +135,7 @@ class DegradedSearch:
                             raise
 
     def _confirm_crash(self, state: State, lanes: Lanes, log: str, counts: Counts, is_over: Callable[[], bool]) -> None:
-        """Repeat a round in which the candidate has crashed, and report the crash if the counts prove it."""
+        """Replay the lanes on both servers, and report the crash if the candidate crashes significantly more often."""
         if (state.name, _CRASH) in self._proven:
             return
         while counts.needs_round and not is_over():
@@ -191,9 +192,10 @@ def _has_crashed(play: Future[list[list[Json]]]) -> bool:
 
 
 def _ask_refjs(lane: ClusterTrace) -> Side:
-    """Return the server with which refjs agrees, if only the candidate serves the lane's last request.
+    """Return the server with which refjs agrees about the lane's last request.
 
-    Serving more requests is not always better: a publish must not be acknowledged without a quorum.
+    refjs is asked only if the request succeeded on the candidate while the control was unavailable. That success can
+    be a bug: for example, a server must not acknowledge a publish without a quorum.
     """
     assert lane.outcomes is not None, "only a lane has outcomes"
     if lane.outcomes.control != UNAVAILABLE or not _is_served(lane.outcomes.candidate):
