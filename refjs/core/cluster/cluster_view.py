@@ -23,7 +23,6 @@ from refjs.core.jetstream.api.stream_moves import has_same_placement
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
 from refjs.core.replica.metadata_entries import AssignStream
-from refjs.core.types.capability import Capability
 from refjs.core.types.config import Placement, StorageKind, StreamConfig
 from refjs.core.types.group_names import public_stream_group_name
 from refjs.core.types.peer_id import peer_id
@@ -108,18 +107,6 @@ class GroupedClusterView(ClusterView):
             info.desired = _build_desired_placement_info(assignment, group)
         return info
 
-    def understands(self, server: str, capability: Capability) -> bool:
-        return self._roster.has_capability(server, capability)
-
-    def all_understand(self, capability: Capability, group: str = "") -> bool:
-        known = self._logs.groups.get(group or META)
-        servers = [] if group else list(self._roster.others)
-        if known is not None:
-            servers += [*known.raft.members.everybody(), *known.wanted]
-        elif group:
-            return False
-        return all(self._roster.has_capability(server, capability) for server in servers)
-
     def leader_of(self, assignment: AssignStream) -> str:
         group = self._logs.groups.get(assignment.group)
         return "" if group is None else group.raft.leader
@@ -129,9 +116,6 @@ class GroupedClusterView(ClusterView):
 
     def meta_leader(self) -> str:
         return self._logs.groups[META].raft.leader
-
-    def honours_deciders(self) -> bool:
-        return not any(self._roster.lacks_capability(each, Capability.DECIDERS) for each in self._roster.others)
 
     def note_consumer(self, account: str, stream: str, consumer: str) -> None:
         self.changed_consumers.append((account, stream, consumer))

@@ -50,9 +50,8 @@ _MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
 _HANDOVER: Final = 12
 _ACCOUNT_NOTE: Final = 13
-_REPLICA_NOTE: Final = 14  # requires ``Capability.REPLICA_NOTES``
-_ROUTE_WITH_CLIENT: Final = 19  # requires ``Capability.API_CLIENT``
-# The following forms require ``Capability.MESSAGE_ORIGIN``.
+_REPLICA_NOTE: Final = 14
+_ROUTE_WITH_CLIENT: Final = 19
 _ROUTE_FROM_LEAF: Final = 20
 _ROUTE_TRACED: Final = 21
 _UPDATE_WITH_LEAVES: Final = 22

@@ -321,10 +321,10 @@ class Group:
         """
         return server in self.origin and not any(each in members for each in self.origin)
 
-    def transfer_leadership(self, now: Nanos, *, for_any: bool) -> None:
+    def transfer_leadership(self, now: Nanos) -> None:
         """Transfer leadership to a responsive voter whose replica appears to be intact and caught up.
 
-        If no intact, caught-up voter exists and ``for_any`` is set, transfer leadership to any responsive voter.
+        If there is no such voter, transfer leadership to any responsive voter.
         """
         raft, timeout = self.raft, 2 * self.raft.state.config.heartbeat
         others = {peer: each for peer, each in raft.state.progress.items() if now - each.heard_at <= timeout}
@@ -332,7 +332,7 @@ class Group:
         successors = [
             peer for peer in members if not others[peer].asked and raft.commit - others[peer].match <= CAUGHT_UP
         ]
-        chosen = successors or (members if for_any else [])
+        chosen = successors or members
         if chosen:
             raft.transfer(max(chosen, key=lambda peer: others[peer].match), now)
             self.schedule_processing()

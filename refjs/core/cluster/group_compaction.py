@@ -34,7 +34,6 @@ from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Unreadable
 from refjs.core.types.log_line import Level
-from refjs.core.types.message import LostMessage
 
 _SHUTDOWN_MAX: Final = 400
 """The number of streams that get a snapshot at shutdown. Each snapshot waits for about five fsyncs."""
@@ -146,11 +145,7 @@ class GroupCompaction:
             work.is_due = True
             if group.raft.leads():
                 salvage_broken_leader(logs, group, host)
-        if (
-            group.state_health is ReplicaHealth.INCOMPLETE
-            and work.download is None
-            and logs.peers_support_replica_notes(group)
-        ):
+        if group.state_health is ReplicaHealth.INCOMPLETE and work.download is None:
             message_repair.continue_repair(logs, group, host)
 
     def _compress_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
@@ -197,23 +192,10 @@ class GroupCompaction:
     def _offer_snapshot(self, group: Group, jetstream: JetStream) -> None:
         """Provide a snapshot for the followers that need one."""
         host = jetstream.local_replica_for_group(group.name)
-        if host is not None and self._logs.peers_support_replica_notes(group):
+        if host is not None:
             snapshot_download.announce_snapshot(self._logs, group, host)
         elif group.health is not ReplicaHealth.INCOMPLETE:
             self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
-            if host is not None:
-                self._offer_full_snapshot(group, jetstream)
-
-    def _offer_full_snapshot(self, group: Group, jetstream: JetStream) -> None:
-        """Offer a snapshot with all messages, which is the only kind that version 0.3.0 accepts."""
-        try:
-            whole = jetstream.encode_stream_snapshot(group.name)
-        except LostMessage as error:
-            self._logs.mark_damaged(group, str(error))
-            return
-        if whole is not None:
-            group.raft.offer(whole)
-            group.schedule_processing()
 
     def _reclaim_disk_space(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Do one step of reclaiming the disk space of removed messages, without waiting for new log entries."""

@@ -38,7 +38,6 @@ from refjs.core.jetstream.streams.sessions import (
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.subject.grammar import is_valid_literal
-from refjs.core.types.capability import Capability
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
@@ -97,16 +96,13 @@ class Handovers:
         self._timer = Timer(lambda _now: None)
 
     def begin(self, group: Group, successor: ServerId) -> None:
-        """Hand ``group``, which this server leads, over to ``successor``.
-
-        If a server does not understand handovers, the Raft leadership transfer starts immediately.
-        """
+        """Hand ``group``, which this server leads, over to ``successor``."""
         now, others = self._logs.now, self._online_peers()
         scope = self._build_handover_scope(group)
         departure = self._departures.get(group.name)
         if departure is not None:
             departure.successor = successor
-        elif scope is not None and group.raft.leads() and self._all_understand(others):
+        elif scope is not None and group.raft.leads():
             self._departures[group.name] = _Departure(group, successor, others, now)
             self._pause_input(group.name, scope)
             self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.PAUSE, group.name, scope))
@@ -204,7 +200,7 @@ class Handovers:
     def _send_sessions_to_successor(self, group: Group, successor: ServerId, now: Nanos) -> None:
         """Send the pins and fast batches to the successor, and hold the pull requests until there is a next leader."""
         host = self._stream_host_of(group)
-        if host is None or not host.leading or not self._roster.has_capability(successor, Capability.SESSIONS):
+        if host is None or not host.leading:
             return
         for subject, request in take_pull_requests(host):
             self.pulls.queue_until_leader(host.account, subject, request, now)
@@ -268,15 +264,11 @@ class Handovers:
 
     def _broadcast_and_resume_input(self, group: str, now: Nanos) -> None:
         self._advertise(now)  # The other servers must know this leader's subscriptions before they resume.
-        others = [each for each in self._roster.others if self._all_understand([each])]
-        self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
+        self._send_notice(list(self._roster.others), HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
         self._resume_group_input(group, self._roster.me)
 
     def _online_peers(self) -> list[ServerId]:
         return [each for each in self._roster.others if self._roster.is_online(each, self._logs.now)]
-
-    def _all_understand(self, servers: list[ServerId]) -> bool:
-        return all(self._roster.has_capability(each, Capability.HANDOVER) for each in servers)
 
     def _send_notice(self, servers: list[ServerId], notice: HandoverNotice) -> None:
         self._outgoing += [SendPeer(each, notice) for each in servers]

@@ -8,7 +8,6 @@ parse.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from typing import Final, final
 
 from refjs.core.lazy_dataclass import dataclass
@@ -20,9 +19,6 @@ PROTOCOL: Final = 2
 
 A change that older servers can do without needs a new ``Capability``, not a new protocol version.
 """
-
-_RELEASE_OF_0_1_0: Final = "2.15.1"
-"""The nats-server release that refjs 0.1.0 announces. Nothing else in its handshake distinguishes it from 0.2.0."""
 
 NOT_REFJS_TEXT: Final = "refjs forms clusters with refjs servers only, not with nats-server"
 
@@ -93,6 +89,7 @@ def parse_hello(text: bytes) -> Hello | None:
     given = parse_json_object(text)
     if given is None:
         return None
+    announced = given.get_strings("refjs_capabilities")
     hello = Hello(
         server_id=given.get_string("server_id"),
         name=given.get_string("server_name"),
@@ -112,16 +109,9 @@ def parse_hello(text: bytes) -> Hello | None:
         password=given.get_string("pass"),
         auth_required=given.get_bool("auth_required"),
         tls_required=given.get_bool("tls_required"),
-        capabilities=_resolve_peer_capabilities(given.get_strings("refjs_capabilities"), given.get_string("version")),
+        capabilities=frozenset([each for each in Capability if each.value in announced]),
     )
     return None if given.failed else hello
-
-
-def _resolve_peer_capabilities(announced: Sequence[str], release: str) -> Capabilities:
-    """Return a server's capabilities. refjs 0.1.0 and 0.2.0 announce none, so theirs are derived from ``release``."""
-    if announced:
-        return frozenset([each for each in Capability if each.value in announced])
-    return frozenset() if release == _RELEASE_OF_0_1_0 else frozenset({Capability.STORE_FORMAT_4})
 
 
 def incompatibility_reason(ours: Hello, theirs: Hello) -> str:
@@ -134,8 +124,8 @@ def incompatibility_reason(ours: Hello, theirs: Hello) -> str:
         return "a server must have an ID and a name without spaces"
     if not theirs.capabilities >= REQUIRED_CAPABILITIES:
         return (
-            f'server "{theirs.name}" runs a version of refjs that is too old to form a cluster with "{ours.name}"; '
-            "stop all servers that are older than 0.2.0 and upgrade them (see docs/run-the-server/upgrading.md)"
+            f'server "{theirs.name}" runs a version of refjs before 0.4.0, which is too old to form a cluster with '
+            f'"{ours.name}"; upgrade one server at a time to 0.5.0 first, or stop all servers and upgrade them at once'
         )
     if theirs.cluster != ours.cluster and not (ours.dynamic or theirs.dynamic):
         return f'Rejecting connection, cluster name "{theirs.cluster}" does not match "{ours.cluster}"'

@@ -27,7 +27,6 @@ from refjs.core.cluster.messages import (
     PeerMessage,
 )
 from refjs.core.engine.accounts import AccountWatcher
-from refjs.core.types.capability import ALL_CAPABILITIES, Capabilities, Capability
 from refjs.core.types.units import SECOND, Nanos, ServerId, Subject, next_beat
 
 HEARTBEAT_INTERVAL: Final[Nanos] = 2 * SECOND
@@ -42,7 +41,7 @@ Key: TypeAlias = tuple[str, Subject, bytes]
 class Peer:
     """The subscription interest of a remote server, as of the last update received from that server."""
 
-    __slots__ = ("asked_at", "birth", "heard", "is_silent", "known", "reads_leaves", "subscriptions", "version")
+    __slots__ = ("asked_at", "birth", "heard", "is_silent", "known", "subscriptions", "version")
 
     def __init__(self) -> None:
         self.known = False
@@ -52,8 +51,6 @@ class Peer:
         self.version = 0
         self.heard: Nanos = 0
         self.asked_at: Nanos = -HEARTBEAT_INTERVAL
-        self.reads_leaves = True
-        """Whether the server understands which part of an interest belongs to leaf nodes."""
         self.subscriptions: dict[Key, list[Subscription]] = {}
         """For each interest, one subscription for the server's own subscribers and one for each leaf cluster."""
 
@@ -189,32 +186,26 @@ class ClusterInterest(AccountWatcher):
         if not advertised:
             return
         self._version += 1
-        messages: dict[bool, PeerMessage] = {}
-        for other, peer in self._peers.items():
-            with_leaves = peer.reads_leaves and bool(self._leaf_counts)
-            if with_leaves not in messages:
-                messages[with_leaves] = self._build_update(advertised, with_leaves=with_leaves)
-            self._advertised.append(SendPeer(other, messages[with_leaves]))
+        if self._peers:
+            self._broadcast(self._build_update(advertised))
 
-    def _build_update(self, advertised: dict[Key, bool], *, with_leaves: bool) -> PeerMessage:
+    def _build_update(self, advertised: dict[Key, bool]) -> PeerMessage:
         if self._version == 1:  # this is the first update since this server started
-            return self._build_snapshot(with_leaves=with_leaves)
-        added = [
-            self._build_advertised_interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began
-        ]
+            return self._build_snapshot()
+        added = [self._build_advertised_interest(key) for key, began in advertised.items() if began]
         removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
         return InterestUpdate(self._me, self._birth, self._version, added, removed)
 
     def _broadcast(self, message: PeerMessage) -> None:
         self._advertised += [SendPeer(other, message) for other in self._peers]
 
-    def add_reachable_peer(self, server: ServerId, capabilities: Capabilities = ALL_CAPABILITIES) -> None:
+    def add_reachable_peer(self, server: ServerId) -> None:
         """Send a full interest snapshot to a newly reachable server.
 
         The interest snapshot must arrive before any request, so that the remote server can route the reply back to this
         server.
         """
-        self._peers.setdefault(server, Peer()).reads_leaves = Capability.MESSAGE_ORIGIN in capabilities
+        self._peers.setdefault(server, Peer())
         self._send_snapshot(server)
 
     def lost(self, server: ServerId) -> None:
@@ -250,17 +241,17 @@ class ClusterInterest(AccountWatcher):
         # Send pending changes before the snapshot. If a subscription in the snapshot were still pending, an unsubscribe
         # would cancel the pending change, and the remote server would never be notified.
         self._send_interest_changes()
-        self._advertised.append(SendPeer(server, self._build_snapshot(with_leaves=self._peers[server].reads_leaves)))
+        self._advertised.append(SendPeer(server, self._build_snapshot()))
 
-    def _build_snapshot(self, *, with_leaves: bool) -> InterestSnapshot:
-        interest = [self._build_advertised_interest(key, with_leaves=with_leaves) for key in self._counts]
+    def _build_snapshot(self) -> InterestSnapshot:
+        interest = [self._build_advertised_interest(key) for key in self._counts]
         return InterestSnapshot(self._me, self._birth, self._version, interest)
 
-    def _build_advertised_interest(self, key: Key, *, with_leaves: bool) -> PeerInterest:
+    def _build_advertised_interest(self, key: Key) -> PeerInterest:
         """Return the interest to advertise for ``key``. A queue group's interest includes its member count."""
         name, subject, queue = key
         count = self._counts[key]
-        counts = self._leaf_counts.get(key) if with_leaves and self._leaf_counts else None
+        counts = self._leaf_counts.get(key) if self._leaf_counts else None
         if counts is None:
             return PeerInterest(name, subject, queue, count if queue else 1)
         own = count - sum(counts.values())

@@ -45,7 +45,6 @@ from refjs.core.storage.store_format import (
     is_migrated_from_format_5,
     write_format_marker,
 )
-from refjs.core.types.capability import Capability
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import LostMessage
@@ -366,7 +365,7 @@ class ClusterLogs(Logs):
     def mark_damaged(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
         """Record that this replica has lost data and must be restored from another replica."""
         if group.mark_damaged(health):
-            is_local = health is ReplicaHealth.INCOMPLETE and self.peers_support_replica_notes(group)
+            is_local = health is ReplicaHealth.INCOMPLETE
             source = "of the damaged messages from the other replicas" if is_local else "from the leader"
             action = (
                 f"requesting a snapshot {source}" if group.has_other_voters() else "continuing from what can be read"
@@ -394,22 +393,15 @@ class ClusterLogs(Logs):
         if not group.has_other_voters():
             return False
         self.start_segment_repair(group, replica, loss.seq)
-        if not self.peers_support_replica_notes(group):
-            group.transfer_leadership(self.now, for_any=True)
         return True
 
     def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
         self.mark_damaged(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
         return True
 
-    def peers_support_replica_notes(self, group: Group) -> bool:
-        """Return whether no member of ``group`` is known to run a version that cannot read a ``ReplicaNote``."""
-        return not any(self._roster.lacks_capability(each, Capability.REPLICA_NOTES) for each in group.other_members())
-
     def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
-        """Send a note to another replica of ``group``, if that server can read it."""
-        if self._roster.has_capability(peer, Capability.REPLICA_NOTES):
-            self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
+        """Send a note to another replica of ``group``."""
+        self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
 
     def queue_replica_note(self, note: ReplicaNote) -> None:
         """Queue a note for its group, which handles it after applying the committed entries."""
@@ -420,7 +412,7 @@ class ClusterLogs(Logs):
             group.schedule_transfer_or_repair()
 
     def repeat_or_drop_snapshot_offers(self, group: Group, messages: list[Message]) -> list[Message]:
-        """Repeat each snapshot announcement with every heartbeat, and send none to a server that cannot read it."""
+        """Repeat each snapshot announcement with every heartbeat, and drop it once its transfer has ended."""
         adjusted: list[Message] = []
         for message in messages:
             progress = group.raft.state.progress.get(message.target)
@@ -428,13 +420,8 @@ class ClusterLogs(Logs):
             is_announced = transfer is not None and transfer.snapshot.data == IN_PARTS
             if not _is_snapshot_offer(message):
                 adjusted.append(message)
-            if transfer is None or not is_announced or not isinstance(message, (AppendEntries, InstallSnapshot)):
-                continue
-            if self._roster.has_capability(message.target, Capability.REPLICA_NOTES):
+            if transfer is not None and is_announced and isinstance(message, (AppendEntries, InstallSnapshot)):
                 adjusted.append(InstallSnapshot(message.source, message.target, group.raft.term, transfer.snapshot))
-            elif not self.peers_support_replica_notes(group):
-                group.raft.cancel_snapshot(transfer.snapshot.index)
-                group.schedule_processing()
         return adjusted
 
     def flush_journals_and_retry(self) -> None:

@@ -301,9 +301,7 @@ class Node:
         """Handle a peer becoming reachable or unreachable, the cluster's bootstrap, or this server's shutdown."""
         match event:
             case PeerFound():
-                self._interest.add_reachable_peer(
-                    event.peer, event.capabilities
-                )  # the snapshot must precede all other messages
+                self._interest.add_reachable_peer(event.peer)  # the snapshot must precede all other messages
                 self._roster.add_reachable_peer(event.peer, event.capabilities)
                 self._accounts.mark_peer_offline(
                     event.peer

@@ -14,7 +14,7 @@ from refjs.core.types.config import Placement, StorageKind, StreamConfig
 from refjs.core.types.units import ServerId
 
 DISK_FULL: Final = -2
-"""The ``free_storage`` in the status of a server whose disk is full. Version 0.3.0 reads it as unlimited."""
+"""The ``free_storage`` in the status of a server whose disk is full."""
 _RESERVED: Final = "!jetstream"
 """The tag that excludes a server from new stream placements."""
 _BOUNDLESS: Final = 1 << 63

@@ -21,7 +21,6 @@ from refjs.core.cluster.roster import Roster
 from refjs.core.consumer.request_queue import PullRequest
 from refjs.core.engine.router import RouteTo
 from refjs.core.jetstream.consumers.pull_requests import NEXT, REPEATED, encode_remaining_request, make_waiting_request
-from refjs.core.types.capability import Capability
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId, Subject
@@ -180,7 +179,7 @@ class PullRecovery:
             if not inbox.requests:
                 self._forget_inbox(inbox)
         jetstream = self._broker.jetstream
-        if jetstream is not None and self._roster.has_capability(server, Capability.SESSIONS):
+        if jetstream is not None:
             for streams in jetstream.streams.values():
                 for host in streams.hosts.values():
                     for consumer in host.consumers.values():
@@ -204,7 +203,7 @@ class PullRecovery:
             if is_paused(account.name, orphan.subject):
                 orphan.until = max(orphan.until, self.retry_at + ELECTION_WAIT // 2)
                 self.orphans.append(orphan)
-            elif len(leaders) == 1 and (not leaders[0] or self._roster.has_capability(leaders[0], Capability.SESSIONS)):
+            elif len(leaders) == 1:
                 message = Message(
                     orphan.subject, reply, len(REPEATED), REPEATED + encode_remaining_request(orphan.request, now)
                 )

@@ -79,10 +79,6 @@ class Roster:
         announced = self._capabilities.get(server)
         return announced is not None and capability in announced
 
-    def lacks_capability(self, server: str, capability: Capability) -> bool:
-        """Return whether ``server`` has connected to this server without announcing ``capability``."""
-        return server in self._capabilities and not self.has_capability(server, capability)
-
     def heard_at(self, server: ServerId) -> Nanos:
         """Return the time of the last status message from ``server``, or 0 if none is recorded."""
         return self._heard.get(server, 0)

@@ -135,8 +135,7 @@ class Reset:
     """Forget all deliveries and restart the consumer at ``seq`` (CON-RST-001).
 
     If ``seq`` is 0, the consumer restarts after its ack floor. With ``to_latest``, the consumer also skips each stored
-    message that is not the last on its subject. A leader may set that flag only if every replica has
-    ``Capability.RESET_TO_LATEST``.
+    message that is not the last on its subject.
     """
 
     __slots__ = ("seq", "timestamp", "to_latest")

@@ -13,9 +13,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
-from refjs.core.types.capability import Capability
 from refjs.core.types.config import Placement, StreamConfig
-from refjs.core.types.rules_level import LEVEL_CAPABILITIES, ORIGINAL_RULES, RulesLevel
 
 if TYPE_CHECKING:
     from refjs.core.engine.cluster_state import ConsumerList, GroupView
@@ -48,27 +46,6 @@ class ClusterView(ABC):
         """Return the sorted member list of a Raft group, according to this server's local state."""
 
     @abstractmethod
-    def understands(self, server: str, capability: Capability) -> bool:
-        """Return whether the server called ``server`` has ``capability``.
-
-        The answer is no if that server has not connected to this server since this server started.
-        """
-
-    @abstractmethod
-    def all_understand(self, capability: Capability, group: str = "") -> bool:
-        """Return whether all present and incoming members of a local Raft group have ``capability``.
-
-        Without ``group``, the question covers every known server, with or without JetStream.
-        """
-
-    def choose_rules(self, wanted: RulesLevel, group: str = "") -> RulesLevel:
-        """Return the highest rules level up to ``wanted`` that the servers of ``all_understand`` can apply."""
-        level = wanted
-        while level > ORIGINAL_RULES and not self.all_understand(LEVEL_CAPABILITIES[level], group):
-            level -= 1
-        return level
-
-    @abstractmethod
     def leader_of(self, assignment: AssignStream) -> str:
         """Return the name of a stream's leader, or an empty string if this server knows of no leader."""
 
@@ -98,10 +75,6 @@ class ClusterView(ABC):
     @abstractmethod
     def meta_leader(self) -> str:
         """Return the name of the meta leader, or an empty string if this server knows of none."""
-
-    @abstractmethod
-    def honours_deciders(self) -> bool:
-        """Return whether no known server would act on a request that names another server as its decider."""
 
     @abstractmethod
     def note_consumer(self, account: str, stream: str, consumer: str) -> None:
@@ -188,12 +161,6 @@ class SingleServer(ClusterView):
     def members(self, group: str) -> list[PeerInfo]:
         return []
 
-    def understands(self, server: str, capability: Capability) -> bool:
-        return True
-
-    def all_understand(self, capability: Capability, group: str = "") -> bool:
-        return True
-
     def leader_of(self, assignment: AssignStream) -> str:
         return ""
 
@@ -214,9 +181,6 @@ class SingleServer(ClusterView):
 
     def meta_leader(self) -> str:
         return ""
-
-    def honours_deciders(self) -> bool:
-        return False
 
     def note_consumer(self, account: str, stream: str, consumer: str) -> None:
         pass

@@ -116,7 +116,7 @@ class Engine:
         )
         self.is_jetstream_ended = False
         """Whether JetStream has shut down although the options enable it."""
-        self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, cluster_view.understands, self.backlog)
+        self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, self.backlog)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
         self.router.describe_client = self.audit.client_json_for_peers

@@ -39,7 +39,6 @@ from refjs.core.engine.message_trace import (
     with_hop_header,
 )
 from refjs.core.storage.body_store import UnreadableMessage
-from refjs.core.types.capability import Capability
 from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import ConnId, Subject
@@ -221,10 +220,8 @@ class Distribution:
         client = describe(self.account, self.message) if describe is not None and is_api else ""
         for peer, queues in self._peers.items():
             routed = RouteTo(peer, self.account, message, queues)
-            if client and router.understands(peer, Capability.API_CLIENT):
-                routed.client = client
-            if self.leaf_cluster and router.understands(peer, Capability.MESSAGE_ORIGIN):
-                routed.leaf_cluster = self.leaf_cluster
+            routed.client = client
+            routed.leaf_cluster = self.leaf_cluster
             if router.trace is None:
                 router.routed.append(routed)
             else:
@@ -280,16 +277,14 @@ class Router:
         rng: Rng,
         write_logs: Callable[[], None],
         on_read_error: Callable[[UnreadableMessage], None],
-        understands: Callable[[str, Capability], bool],
         backlog: Backlog,
     ) -> None:
         """Create a router that calls ``write_logs`` before sending any of the server's own messages.
 
-        ``understands`` returns whether a cluster server has a capability. ``on_read_error`` receives the error of a
-        service that could not read a stream, so that the other receivers and the client's next operations are served.
+        ``on_read_error`` receives the error of a service that could not read a stream, so that the other receivers and
+        the client's next operations are served.
         """
         self._on_read_error = on_read_error
-        self.understands = understands
         self.connections: dict[ConnId, Connection] = {}
         self.dirty: list[Connection] = []
         self.routed: list[RouteTo] = []

@@ -13,10 +13,9 @@ from functools import partial
 from refjs.core.account.account import Account
 from refjs.core.engine import message_trace
 from refjs.core.engine.engine import Engine
-from refjs.core.engine.message_trace import ALWAYS, HOP, NOT_FOLLOWED, NOT_SUPPORTED, ROUTE, MessageTrace, Party
+from refjs.core.engine.message_trace import ALWAYS, HOP, ROUTE, MessageTrace, Party
 from refjs.core.engine.router import RouteTo, TracedHop
 from refjs.core.subject.grammar import is_publishable
-from refjs.core.types.capability import Capability
 from refjs.core.types.message import Message
 from refjs.core.types.units import Subject
 from refjs.core.wire import headers
@@ -75,15 +74,10 @@ def deliver_routed_traced_message(engine: Engine, account: Account, routed: Rout
 
 
 def _route_traced_to_peer(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None:
-    """Record the hop to a peer and queue the message. A peer that cannot trace never gets a trace-only message."""
+    """Record the hop to a peer and queue the message."""
     hop, router = routed.traced, engine.router
     assert hop is not None, "the router collects only traced messages"
     receiver = Party(ROUTE, engine.hooks.route_id(routed.peer), routed.peer)
-    if not engine.cluster_view.understands(routed.peer, Capability.MESSAGE_ORIGIN):
-        trace.record_server_egress(receiver, error=NOT_SUPPORTED if trace.only else NOT_FOLLOWED)
-        if not trace.only:
-            router.routed += hop.parts
-        return
     number = trace.record_server_egress(receiver)
     hop.sender = engine.options.server_name
     for each in [routed, *hop.parts]:

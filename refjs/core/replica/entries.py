@@ -115,7 +115,6 @@ class DeleteConsumer:
     """Delete the consumer ``name``.
 
     With ``keeps_messages``, an interest stream keeps the messages that the consumer had not acknowledged (CON-CFG-024).
-    It needs ``Capability.STORE_FORMAT_7``.
     """
 
     __slots__ = ("keeps_messages", "name")

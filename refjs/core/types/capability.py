@@ -1,8 +1,8 @@
 """The capabilities that cluster servers announce to each other, which make rolling upgrades safe.
 
 A server closes a route that carries an unknown frame, and it cannot apply an unknown log entry. Every new kind of frame
-or entry, and every new field in one, therefore needs a capability. Before code sends the new form, it must ask
-``ClusterView.understands`` or ``ClusterView.all_understand``, and use the old form if the answer is no.
+or entry, and every new field in one, therefore needs a capability. The capabilities of 0.4.0 are required, so no code
+asks for them. They are still announced, because 0.4.0 and 0.5.0 do ask.
 
 See docs/internals/contributing.md.
 """
@@ -51,5 +51,5 @@ Capabilities: TypeAlias = frozenset[Capability]
 ALL_CAPABILITIES: Final[Capabilities] = frozenset(Capability)
 """The capabilities of this version of refjs."""
 
-REQUIRED_CAPABILITIES: Final[Capabilities] = frozenset({Capability.STORE_FORMAT_4})
+REQUIRED_CAPABILITIES: Final[Capabilities] = ALL_CAPABILITIES
 """The capabilities that this version uses without asking. A server that lacks one of them cannot join the cluster."""

@@ -5,7 +5,7 @@ an existing entry. An entry therefore has a ``rules`` level, which includes all 
 the number of the store format that introduced it, so a release adds at most one.
 
 Each kind of entry has one encoding for each level that changes its outcome. A leader raises the level of an entry only
-if a newer rule can concern it (``ClusterView.choose_rules``). See docs/internals/contributing.md.
+if a newer rule can concern it. See docs/internals/contributing.md.
 """
 
 from __future__ import annotations

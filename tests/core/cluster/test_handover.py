@@ -16,13 +16,12 @@ from refjs.core.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.core.cluster.events import PeerFound, Retiring
+from refjs.core.cluster.events import Retiring
 from refjs.core.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
 from refjs.core.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
 from refjs.core.cluster.paused_input import BYTES_MAX
 from refjs.core.engine.events import ConnectionOpened
-from refjs.core.types.capability import REQUIRED_CAPABILITIES
-from refjs.core.types.units import MILLISECOND, SECOND, ConnId, ServerId
+from refjs.core.types.units import MILLISECOND, SECOND, ConnId
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
 STREAM: Final = "/S-"
@@ -263,16 +262,3 @@ def test_a_queued_request_is_refused_if_the_leader_cannot_finish(net: ClusterNet
     net.loses = lambda _source, _target, _message: False
     net.run(20 * SECOND)
     assert client.api("CONSUMER.INFO.S.y")["error"]["err_code"] == 10014
-
-
-@pytest.mark.req("CLU-PUB-009")
-def test_an_older_server_gets_no_handover_frames(net: ClusterNet) -> None:
-    """If one server does not understand handovers, the leader transfers its leadership without a pause."""
-    leader, old = net.leader(STREAM), net.followers(STREAM)[0]
-    for name in net.names:
-        if name != old:
-            net.step(name, PeerFound(ServerId(old), REQUIRED_CAPABILITIES))
-    _step_down(net)
-    net.run(SECOND)
-    assert net.leader(STREAM) not in ("", leader)
-    assert not any(isinstance(message, HandoverNotice) for _, _, message in net.sent)

@@ -17,12 +17,9 @@ from refjs.core.account.config import (
     StreamImport,
     UserConfig,
 )
-from refjs.core.cluster import codec
-from refjs.core.cluster.events import PeerFound
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced
-from refjs.core.types.capability import REQUIRED_CAPABILITIES
-from refjs.core.types.units import MILLISECOND, ServerId
+from refjs.core.types.units import MILLISECOND
 from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.scripted_links import hub_of, leaf_of
@@ -164,29 +161,6 @@ def test_a_stream_in_a_leaf_cluster_stores_a_message_of_the_hub_once() -> None:
     for hub in hubs:
         hub.send(b"LMSG s 1", b"x")
     assert client.api("STREAM.INFO.S")["state"]["messages"] == 1
-
-
-@pytest.mark.req("LEAF-CLU-002")
-def test_a_peer_of_version_0_2_gets_only_frames_that_it_can_read() -> None:
-    """Interest and messages of leaf nodes still reach an older hub server, without the name of their cluster."""
-    net = quiet_cluster()
-    early = leaf_of(net, "n1", "east").send(b"LS+ early q 2")
-    net.sent.clear()
-    net.step("n1", PeerFound(ServerId("n2"), REQUIRED_CAPABILITIES))
-    early.send(b"LS+ late")
-    clients = [net.connect(name) for name in ("n2", "n3")]
-    for client in clients:
-        client.sub("up")
-    early.take()
-    early.send(b"LMSG up 1", b"x")
-    clients[0].pub("early")
-    clients[0].pub("late")
-    assert (early.take(), [client.take() for client in clients]) == (
-        [b"LMSG early | q 0", b"LMSG late 0"],
-        [[b"x"]] * 2,
-    )
-    tags = {name: {codec.encode(sent)[0] for _, target, sent in net.sent if target == name} for name in ("n2", "n3")}
-    assert max(tags["n2"]) <= 11 < max(tags["n3"])
 
 
 @pytest.mark.req("LEAF-CLU-003")

@@ -12,7 +12,6 @@ import pytest
 from refjs.core.cluster.events import PeerFound, PeerLost
 from refjs.core.cluster.messages import GroupMessage
 from refjs.core.raft.messages import TimeoutNow
-from refjs.core.types.capability import ALL_CAPABILITIES, Capability
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
@@ -148,16 +147,6 @@ def test_a_request_gets_a_409_if_no_leader_follows() -> None:
     client = start_pulling(net, batch=1, expires=60 * SECOND)
     net.stop(net.leader(STREAM))
     net.run(3 * SECOND)
-    assert statuses(client) == [DEPOSED]
-
-
-def test_a_request_gets_a_409_if_the_successor_is_an_older_version() -> None:
-    """An older server would not drop the request when a route closes, so a repetition could double it."""
-    net = start_cluster()
-    client = start_pulling(net, batch=1)
-    for name in net.followers(STREAM):
-        net.step(net.leader(STREAM), PeerFound(ServerId(name), ALL_CAPABILITIES - {Capability.SESSIONS}))
-    step_down(net, client)
     assert statuses(client) == [DEPOSED]
 
 

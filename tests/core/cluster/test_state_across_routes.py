@@ -15,10 +15,8 @@ from refjs.core.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.core.cluster.events import PeerFound
 from refjs.core.engine.events import SecurityChanged
-from refjs.core.types.capability import Capability
-from refjs.core.types.units import SECOND, ServerId
+from refjs.core.types.units import SECOND
 from tests.core.cluster.test_advisories import SECURITY
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
@@ -68,13 +66,10 @@ def test_subscribers_are_summed_over_the_cluster(*, silent: bool) -> None:
 
 
 @pytest.mark.req("EVT-ADV-001", "EVT-GEN-006")
-@pytest.mark.parametrize("old_leader", [False, True])
-def test_the_audit_names_a_client_of_another_server(*, old_leader: bool) -> None:
-    """The server that responds to a request reports its client, unless it is too old to be sent the details."""
+def test_the_audit_names_a_client_of_another_server() -> None:
+    """The server that responds to a request reports its client."""
     net = cluster(security=SECURITY)
     follower = net.followers()[0]
-    if old_leader:
-        net.step(follower, PeerFound(ServerId(net.leader()), frozenset({Capability.STORE_FORMAT_4})))
     client, listener = net.connect(follower, "a"), net.connect(follower, "a")
     listener.sub("$JS.EVENT.ADVISORY.API")
     net.run(SECOND)
@@ -83,8 +78,8 @@ def test_the_audit_names_a_client_of_another_server(*, old_leader: bool) -> None
     (audit,) = map(json.loads, listener.take())
     assert audit["server"] == net.leader()
     details = audit.get("client", {})
-    assert (details.get("user"), details.get("server")) == ((None, None) if old_leader else ("a", follower))
-    assert old_leader or details["cluster"]
+    assert (details.get("user"), details.get("server")) == ("a", follower)
+    assert details["cluster"]
 
 
 @pytest.mark.req("STR-CRT-003", "STR-CRT-004")

@@ -18,10 +18,8 @@ from refjs.core.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.core.cluster.events import PeerFound
 from refjs.core.engine.message_trace import NOT_FOLLOWED, NOT_SUPPORTED, SUBSCRIBE_DENIED
-from refjs.core.types.capability import REQUIRED_CAPABILITIES
-from refjs.core.types.units import MILLISECOND, ServerId
+from refjs.core.types.units import MILLISECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from tests.support.cluster_net import Client, ClusterNet, cluster
@@ -145,14 +143,11 @@ def test_a_service_on_another_server_is_traced_if_its_export_allows_it(*, only: 
 
 @pytest.mark.parametrize(("only", "error"), [(False, NOT_FOLLOWED), (True, NOT_SUPPORTED)])
 def test_a_server_that_cannot_trace_gets_no_trace_only_message(error: str, *, only: bool) -> None:
-    """A peer of version 0.2.0 and an old leaf node would deliver it."""
+    """An old leaf node would deliver it."""
     net = ClusterNet()
-    client, leaf = subscriber(net, "n2", "x"), leaf_of(net, "n1", "east", protocol=1).send(b"LS+ x")
-    net.step("n1", PeerFound(ServerId("n2"), REQUIRED_CAPABILITIES))
-    assert trace(net, net.connect("n1"), "x", only=only) == {
-        "n1": ["in 0 $G x", f"eg 4 east-n1 1 {error}", f"eg 1 n2 2 {error}"]
-    }
-    assert len(client.take()) == len([line for line in leaf.take() if line.startswith(b"HMSG")]) == (not only)
+    leaf = leaf_of(net, "n1", "east", protocol=1).send(b"LS+ x")
+    assert trace(net, net.connect("n1"), "x", only=only) == {"n1": ["in 0 $G x", f"eg 4 east-n1 1 {error}"]}
+    assert len([line for line in leaf.take() if line.startswith(b"HMSG")]) == (not only)
 
 
 @pytest.mark.req("PRO-TRC-003")

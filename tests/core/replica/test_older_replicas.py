@@ -1,4 +1,4 @@
-"""A replica of refjs 0.2.0 or later, from the Git history, applies this version's log entries to the same state.
+"""A replica of refjs 0.4.0 or later, from the Git history, applies this version's log entries to the same state.
 
 A rolling upgrade needs this direction. ``tests/release/upgrades`` tests the other one.
 See docs/run-the-server/upgrading.md.
@@ -19,24 +19,16 @@ from hypothesis import strategies as st
 from refjs.core.consumer.entries import Requeue, Reset
 from refjs.core.replica.entries import (
     Adopt,
-    DeleteConsumer,
     ForConsumer,
     GroupEntry,
-    PublishBatch,
-    Publishes,
     ReleaseForConsumer,
     RemoveUnneeded,
     RestorePart,
 )
 from refjs.core.replica.replica import Replica
 from refjs.core.stream.entries import (
-    Configure,
-    Expire,
-    Fire,
     MessageLost,
-    Publish,
     PurgeRange,
-    Removed,
     TrimPerSubject,
     TrimRange,
 )
@@ -95,21 +87,6 @@ def _apply_as_older(version: str, tmp_path_factory: pytest.TempPathFactory) -> I
         yield apply
 
 
-def without_newer_formats(entry: GroupEntry) -> GroupEntry:
-    """Return the entry that a leader proposes while a replica runs 0.3.0 or an older version."""
-    if isinstance(entry, Publish):
-        return Publish(entry.subject, entry.header_size, entry.body, entry.timestamp)
-    if isinstance(entry, Publishes | PublishBatch):
-        return type(entry)([without_newer_formats(each) for each in entry.messages])
-    if isinstance(entry, Fire):
-        return Fire(entry.seq, entry.following, entry.timestamp)
-    if isinstance(entry, Expire):
-        return Expire(entry.timestamp)
-    if isinstance(entry, Configure):
-        return Configure(entry.config, entry.timestamp)
-    return DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
-
-
 def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
     """Return the snapshot to which an older version applies ``entry``.
 
@@ -126,7 +103,7 @@ def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["0.2.0", "0.3.0", "0.4.0"], scope="module")
+@pytest.mark.parametrize("version", ["0.4.0"], scope="module")
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
 @example(
     config=StreamConfig(name="S", subjects=["a"]),
@@ -134,15 +111,12 @@ def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
     further=[Adopt(encode_config(StreamConfig(name="S", subjects=["b"])), 1, 0)],
 )
 def test_older_version_applies_each_entry_identically(
-    version: str, apply_as_older: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
+    apply_as_older: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
 ) -> None:
     """The older version reads this version's snapshots and entries, and reaches a byte-identical state."""
     replica = Replica(config, 0, DEFAULT)
     for step in (*log, *further):
         entry = step.entry(replica) if isinstance(step, Send) else step
-        entry = entry if version == "0.4.0" else without_newer_formats(entry)
         before = snapshot_for_older_version(replica, entry)
-        outcome = replica.apply(entry)
-        if version == "0.2.0" and isinstance(outcome, Removed) and outcome.markers:
-            continue  # That version left some markers out of ``num_pending``, which 0.3.0 corrected.
+        replica.apply(entry)
         assert apply_as_older(before, CODEC.encode(entry)) == replica.snapshot(), type(entry).__name__

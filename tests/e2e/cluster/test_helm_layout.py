@@ -201,8 +201,8 @@ async def _read(client: Client, site: str, stream: str, count: int) -> dict[int,
 
 
 @asynccontextmanager
-async def _load(chart: Chart, *, crosses: bool) -> AsyncIterator[list[Writer]]:
-    """Publish on both sides, and across the link if ``crosses`` is true.
+async def _load(chart: Chart) -> AsyncIterator[list[Writer]]:
+    """Publish on both sides, and across the link.
 
     Afterwards, each side's stream and its mirror on the other side must hold every acknowledged message once.
     """
@@ -214,7 +214,7 @@ async def _load(chart: Chart, *, crosses: bool) -> AsyncIterator[list[Writer]]:
     for site, client in clients.items():
         origin = {"name": "ORDERS", "external": {"api": f"$JS.{other[site]}.API"}}
         await _api(client, site, "STREAM.CREATE.COPY", name="COPY", mirror=origin, num_replicas=3)
-    ways = [(side, site) for side in clients for site in clients if crosses or side == site]
+    ways = [(side, site) for side in clients for site in clients]
     writers = [Writer(f"{side} to {site}", site, clients[side]) for side, site in ways]
     tasks = [asyncio.create_task(writer.run()) for writer in writers]
     try:
@@ -272,14 +272,6 @@ def _chart(folder: Path) -> Iterator[Chart]:
         chart.close()
 
 
-async def _start_old_hub(chart: Chart, old: Program) -> None:
-    """Start a hub of 0.2.0. A server of that version serves an account only after one of its users has logged in."""
-    await _start(chart, HUBS, old)
-    await chart.push_account()
-    for name in HUBS:
-        await (await chart.connect((name,))).close()
-
-
 def test_a_rolling_restart_loses_no_acknowledged_message(tmp_path: Path) -> None:
     """All six servers run the version under test, and clients on both sides publish to both sides."""
 
@@ -288,7 +280,7 @@ def test_a_rolling_restart_loses_no_acknowledged_message(tmp_path: Path) -> None
         await chart.push_account()
         await _start(chart, LEAVES, RefjsServer)
         await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
-        async with _load(chart, crosses=True) as writers:
+        async with _load(chart) as writers:
             await _roll(chart, HUBS, writers)
             await _roll(chart, LEAVES, writers)
 
@@ -296,15 +288,16 @@ def test_a_rolling_restart_loses_no_acknowledged_message(tmp_path: Path) -> None
         asyncio.run(scenario(chart))
 
 
-def test_both_clusters_are_upgraded_from_0_2_0(tmp_path: Path) -> None:
-    """A leaf of 0.2.0 cannot connect to this hub, so each side publishes locally. The mirrors catch up afterwards."""
-    old = partial(RefjsServer, package_root=check_out("0.2.0", tmp_path / "old"))
+def test_both_clusters_are_upgraded_from_0_4_0(tmp_path: Path) -> None:
+    """Clients on both sides publish to both sides while the hub and then the leaf cluster are upgraded."""
+    old = partial(RefjsServer, package_root=check_out("0.4.0", tmp_path / "old"))
 
     async def scenario(chart: Chart) -> None:
-        await _start_old_hub(chart, old)
+        await _start(chart, HUBS, old)
+        await chart.push_account()
         await _start(chart, LEAVES, old)
-        assert all(chart.servers[name].wait_for_log("attempted to connect to wrong port") for name in LEAVES)
-        async with _load(chart, crosses=False) as writers:
+        await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
+        async with _load(chart) as writers:
             await _roll(chart, HUBS, writers)
             await _roll(chart, LEAVES, writers)
             await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
@@ -314,15 +307,16 @@ def test_both_clusters_are_upgraded_from_0_2_0(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("leaf", [RefjsServer, pytest.param(RealServer, marks=pytest.mark.peer)])
-def test_a_hub_of_0_2_0_is_upgraded_with_a_leaf_cluster_attached(leaf: Program, tmp_path: Path) -> None:
-    """The leaf cluster runs the version under test or nats-server. Message IDs absorb the old hub's duplicates."""
-    old = partial(RefjsServer, package_root=check_out("0.2.0", tmp_path / "old"))
+def test_a_hub_of_0_4_0_is_upgraded_with_a_leaf_cluster_attached(leaf: Program, tmp_path: Path) -> None:
+    """The leaf cluster runs the version under test or nats-server."""
+    old = partial(RefjsServer, package_root=check_out("0.4.0", tmp_path / "old"))
 
     async def scenario(chart: Chart) -> None:
-        await _start_old_hub(chart, old)
+        await _start(chart, HUBS, old)
+        await chart.push_account()
         await _start(chart, LEAVES, leaf)
         await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
-        async with _load(chart, crosses=True) as writers:
+        async with _load(chart) as writers:
             await _roll(chart, HUBS, writers)
 
     with _chart(tmp_path) as chart:

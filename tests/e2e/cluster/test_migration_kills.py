@@ -118,9 +118,12 @@ def test_cluster_members_killed_during_an_upgrade_lose_nothing(tmp_path: Path) -
             asyncio.run(_fill(cluster.servers["n1"].url, 3))
             for name in cluster.names:
                 cluster.stop(name)
-                server = cluster.replace(name, None)
-                kills += _kill_until_migrated(server, rng, KILLS - kills)
-                server.start()
+            for name in cluster.names:
+                kills += _kill_until_migrated(cluster.replace(name, None), rng, KILLS - kills)
+            for server in cluster.servers.values():
+                server.launch()
+            for server in cluster.servers.values():
+                server.await_ready()
             asyncio.run(_verify(cluster.servers["n1"].url))
             assert not _TROUBLE.search(cluster.log), cluster.log
         if kills == KILLS:

@@ -25,7 +25,6 @@ from nats.js.errors import Error as JetStreamError
 
 from refjs.core.jetstream.streams.incremental import FEW
 from refjs.core.storage.store_format import FORMAT, MARKERS
-from refjs.core.types.profile import DEFAULT
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
 from tests.release.stores import samples
@@ -244,43 +243,22 @@ async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path |
     assert not _TROUBLE.search(cluster.log), cluster.log
 
 
-def _releases(cluster: MixedCluster) -> list[str]:
-    """Return the nats-server release that each running server announces, which tells refjs versions apart."""
-    return [re.findall(r"Version: +(\S+)", server.log)[0] for server in cluster.servers.values() if server.running]
-
-
 @pytest.mark.long
-def test_a_cluster_of_0_2_0_is_upgraded_under_load(tmp_path: Path) -> None:
+def test_a_cluster_of_0_5_0_is_upgraded_under_load(tmp_path: Path) -> None:
     """No message or ack is lost, and each version applies the purges, limits and snapshots of the other."""
-    with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old")) as cluster:
-        assert _releases(cluster) == ["2.15.3"] * 3
-        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "file"))
-        assert _releases(cluster) == [DEFAULT.release] * 3
-
-
-@pytest.mark.slow
-def test_memory_streams_of_0_2_0_are_upgraded_under_load(tmp_path: Path) -> None:
-    """Replicated memory streams, which also keep their messages on disk, survive a rolling upgrade."""
-    with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old")) as cluster:
-        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "memory"))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("storage", ["file", "memory"])
-def test_a_cluster_of_0_3_0_is_upgraded_under_load(tmp_path: Path, storage: str) -> None:
-    """No message or ack is lost, and each version applies the purges, limits and snapshots of the other."""
-    with MixedCluster(tmp_path, check_out("0.3.0", tmp_path / "old")) as cluster:
+    with MixedCluster(tmp_path, check_out("0.5.0", tmp_path / "old")) as cluster:
         assert not any(map(_is_migrated, cluster.servers.values()))
-        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], storage))
+        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "file"))
         assert all(map(_is_migrated, cluster.servers.values()))
 
 
 @pytest.mark.slow
-def test_a_cluster_of_0_4_0_is_upgraded_under_load(tmp_path: Path) -> None:
-    """No message or ack of a file stream or a memory stream is lost, also while one server is rolled back."""
-    old = check_out("0.4.0", tmp_path / "old")
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+def test_file_and_memory_streams_are_upgraded_under_load(tmp_path: Path, version: str) -> None:
+    """No message or ack is lost, also if a server of the old version restarts in the mixed cluster."""
+    old = check_out(version, tmp_path / "old")
     with MixedCluster(tmp_path, old) as cluster:
-        steps = [("n1", None), ("n2", None), ("n1", old), ("n3", None), ("n1", None)]
+        steps = [("n1", None), ("n2", None), ("n3", old), ("n3", None)]
         asyncio.run(_replace_each(cluster, steps, "file", "memory"))
 
 
@@ -290,9 +268,9 @@ def _is_migrated(server: ServerProcess) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("compression", ["none", "s2"])
-def test_mixed_0_3_0_cluster_catches_up_on_secure_deletes(tmp_path: Path, compression: str) -> None:
+def test_mixed_cluster_catches_up_on_secure_deletes(tmp_path: Path, compression: str) -> None:
     """A lagging and a wiped follower of either version catch up with a leader of the other, and lose nothing."""
-    old = check_out("0.3.0", tmp_path / "old")
+    old = check_out("0.5.0", tmp_path / "old")
 
     async def scenario(cluster: MixedCluster) -> None:
         async with _load(cluster) as publisher:
@@ -310,7 +288,6 @@ def test_mixed_0_3_0_cluster_catches_up_on_secure_deletes(tmp_path: Path, compre
                 await publisher.more()
                 await asyncio.to_thread(cluster.start, follower, package)
                 await until_async(partial(_is_healthy, cluster.servers[follower]), f"{follower} is healthy")
-                # Version 0.3.0 reports healthy before it has caught up, but it cannot lead until then.
                 await _lead(admin, STREAM, follower)
                 await secrets.check(follower)
                 await secrets.churn(follower)
@@ -404,7 +381,7 @@ async def _arrives(source: Client, target: Client, subject: str, headers: dict[s
 
 
 @pytest.mark.long
-def test_upgraded_server_keeps_its_routes_to_servers_of_0_2_0(tmp_path: Path) -> None:
+def test_upgraded_server_keeps_its_routes_to_servers_of_0_4_0(tmp_path: Path) -> None:
     """Leaf nodes, traces, API requests, account usage and step-downs on an upgraded server break no route."""
 
     async def scenario(cluster: MixedCluster, leaf: ServerProcess) -> None:
@@ -424,7 +401,7 @@ def test_upgraded_server_keeps_its_routes_to_servers_of_0_2_0(tmp_path: Path) ->
 
     account = "accounts {A {users: [{user: a}], jetstream {max_file: 1G}}}\nno_auth_user: a"
     config = account + '\nleafnodes {listen: "127.0.0.1:-1"}'
-    with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old"), config) as cluster:
+    with MixedCluster(tmp_path, check_out("0.4.0", tmp_path / "old"), config) as cluster:
         asyncio.run(until_async(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
         cluster.stop("n1")
         cluster.start("n1", None)
@@ -436,9 +413,10 @@ def test_upgraded_server_keeps_its_routes_to_servers_of_0_2_0(tmp_path: Path) ->
 
 
 @pytest.mark.slow
-def test_route_to_a_server_of_0_1_0_is_refused_without_a_crash(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0"])
+def test_route_to_a_server_before_0_4_0_is_refused_without_a_crash(tmp_path: Path, version: str) -> None:
     """Both sides log why there is no route, the old servers keep serving, and their stores open after an upgrade."""
-    refusal = "runs a version of refjs that is too old to form a cluster"
+    refusal = "runs a version of refjs before 0.4.0, which is too old to form a cluster"
 
     async def scenario(cluster: MixedCluster) -> None:
         admin = await connect([cluster.servers["n3"].url])
@@ -459,6 +437,6 @@ def test_route_to_a_server_of_0_1_0_is_refused_without_a_crash(tmp_path: Path) -
         await stream.check("n2")
         await admin.close()
 
-    with MixedCluster(tmp_path, check_out("0.1.0", tmp_path / "old")) as cluster:
+    with MixedCluster(tmp_path, check_out(version, tmp_path / "old")) as cluster:
         asyncio.run(scenario(cluster))
         assert not _TROUBLE.search(cluster.log), cluster.log

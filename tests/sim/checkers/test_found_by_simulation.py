@@ -295,9 +295,9 @@ def test_delete_reaching_two_leaders_may_succeed_but_report_not_found(monkeypatc
     """The partitioned leader applies the deletion when it returns, and the next leader responds (CLU-PUB-005).
 
     Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a leadership
-    transfer that starts immediately, as it does in a cluster with a server of refjs 0.2.0.
+    transfer that starts immediately, without a pause of the clients.
     """
-    monkeypatch.setattr("refjs.core.cluster.handover.Handovers._all_understand", lambda _self, _servers: False)
+    monkeypatch.setattr("refjs.core.cluster.handover.Handovers._build_handover_scope", lambda _self, _group: None)
     clients = (
         AddStream(1_200, "S1", config={"retention": "interest"}),
         AddConsumer(1_200, "S1", "d"),

@@ -18,7 +18,6 @@ from refjs.core.broker.clients.claimed_accounts import ClaimedAccounts
 from refjs.core.engine.engine import Engine, Worker
 from refjs.core.engine.secrets import TOKEN_SIZE
 from refjs.core.engine.timers import Timer
-from refjs.core.types.capability import Capability
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos, Subject
@@ -168,10 +167,8 @@ class ClaimLookups(Worker):
         if subscription.subject == LOOKUP:
             for name in self._lookups:
                 self._send_lookup(name)
-        # Cluster members with this capability compare their records directly (``cluster.accounts.claim_sync``).
-        elif subscription.subject == PACK and not (
-            subscription.peer and self._engine.cluster_view.understands(subscription.peer, Capability.ACCOUNT_STATE)
-        ):
+        # Cluster members compare their records directly (``cluster.accounts.claim_sync``).
+        elif subscription.subject == PACK and not subscription.peer:
             self._send_jwt_pack_request()
 
     def _on_pack_request_timer(self, now: Nanos) -> None:

@@ -25,7 +25,7 @@ class Notes:
     def __init__(self, me: ServerId, outgoing: list[SendPeer]) -> None:
         self.me = me
         self.peers: dict[ServerId, None] = {}
-        """The servers that are online and understand notes."""
+        """The servers that are online."""
         self._outgoing = outgoing
 
     def send(self, peers: list[ServerId], topic: int, body: Writer) -> None:

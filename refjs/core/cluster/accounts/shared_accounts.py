@@ -14,7 +14,6 @@ from refjs.core.cluster.messages import AccountNote, InterestSnapshot, InterestU
 from refjs.core.cluster.roster import Roster
 from refjs.core.engine.cluster_state import ConsumerList
 from refjs.core.storage.codec import CorruptData, Reader
-from refjs.core.types.capability import Capability
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import Nanos, ServerId
 
@@ -51,7 +50,7 @@ class SharedAccounts:
 
     def mark_peer_online(self, peer: ServerId) -> None:
         """Note that a server is online, because it has sent its status or a note."""
-        if peer not in self._notes.peers and self._roster.has_capability(peer, Capability.ACCOUNT_STATE):
+        if peer not in self._notes.peers:
             self._notes.peers[peer] = None
             for receiver in self._receivers:
                 receiver.on_peer_online(peer)

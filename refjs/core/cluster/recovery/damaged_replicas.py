@@ -17,17 +17,14 @@ from refjs.core.types.units import Nanos
 def recover_damaged_replicas(logs: ClusterLogs, now: Nanos) -> None:
     """Make each damaged replica transfer leadership if it is the leader, or request a snapshot if it is not.
 
-    A replica that has only lost messages does neither if it can fetch them (``recovery.message_repair``).
+    A replica that has only lost messages does neither, because it fetches them (``recovery.message_repair``).
     """
     for group in logs.groups.values():
-        if group.health not in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN):
-            continue
-        is_broken, exchanges_notes = group.health is ReplicaHealth.BROKEN, logs.peers_support_replica_notes(group)
-        if exchanges_notes and not is_broken:
+        if group.health is not ReplicaHealth.BROKEN:
             continue
         if group.raft.leads():
-            if not (exchanges_notes and ask_if_peers_broken(logs, group)):
-                group.transfer_leadership(now, for_any=is_broken)
+            if not ask_if_peers_broken(logs, group):
+                group.transfer_leadership(now)
         else:
             group.raft.renew(now)
             group.schedule_processing()

@@ -19,7 +19,6 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import ForConsumer
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.stream.search import first_seq_since_time
-from refjs.core.types.capability import Capability
 from refjs.core.types.config import DeliverPolicy
 from refjs.core.types.units import Seq
 
@@ -78,12 +77,10 @@ class ConsumerControl:
         stream.propose(ForConsumer(host.name, self._build_reset_entry(stream, host, seq)), answer)
 
     def _build_reset_entry(self, stream: StreamHost, host: ConsumerHost, seq: Seq) -> Reset:
-        """Return the entry for a reset. A reset skips older values only after every replica is upgraded."""
+        """Return the entry for a reset. A ``last_per_subject`` consumer skips the older values again."""
         has_history = stream.replica.stream.config.max_msgs_per_subject != 1
         skips = has_history and host.consumer.config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT
-        if skips and self._engine.cluster_view.all_understand(Capability.RESET_TO_LATEST, stream.assignment.group):
-            return Reset(seq, stream.timestamp(), to_latest=True)
-        return Reset(seq, stream.timestamp())
+        return Reset(seq, stream.timestamp(), to_latest=skips)
 
 
 def _check_reset_allowed(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:

@@ -301,11 +301,6 @@ class JetStream(AccountWatcher):
         host = self._groups.get(group)
         return 0 if host is None else host.replica.stream.store.bytes
 
-    def encode_stream_snapshot(self, group: str) -> bytes | None:
-        """Serialize a stream's state canonically, or return None if this server does not serve the stream."""
-        host = self._groups.get(group)
-        return None if host is None else host.replica.snapshot()
-
     def _apply_metadata_entry(self, entry: MetaEntry) -> ApiError | None:
         """Apply a committed metadata entry, or return an error if an earlier entry has made the entry invalid."""
         if entry.account not in self.streams:

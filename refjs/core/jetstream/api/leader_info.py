@@ -101,9 +101,9 @@ def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
 
 
 def decode_usage_reply(text: bytes) -> AccountUsage:
-    """Decode a stream leader's reply to a usage query. Version 0.3.0 omits ``small_consumers``."""
+    """Decode a stream leader's reply to a usage query."""
     reader = Reader(text)
-    return AccountUsage(reader.u64(), reader.u64(), [] if reader.at_end() else reader.u64s())
+    return AccountUsage(reader.u64(), reader.u64(), reader.u64s())
 
 
 def query_stream_leaders(

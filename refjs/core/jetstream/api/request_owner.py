@@ -71,13 +71,13 @@ class RequestOwner:
     def can_reject_without_leader(self, stream: str) -> bool:
         """Return whether this server may reject invalid requests itself, because ``stream`` has lost its quorum."""
         view, known = self._engine.cluster_view, self._streams.assignments.get(stream)
-        if known is None or not view.honours_deciders() or not view.meta_leader():
+        if known is None or view.is_standalone or not view.meta_leader():
             return False
         return view.leaderless(known) or not view.has_running_majority(known)
 
     def _select_usable_deciding_server(self, leader: str, *, is_ours: bool) -> str:
         view, me = self._engine.cluster_view, self._engine.options.server_name
-        if not view.honours_deciders():
+        if view.is_standalone:  # No other server gets a copy of the request.
             return ""
         return me if is_ours else leader if leader != me and view.is_online(leader) else ""
 

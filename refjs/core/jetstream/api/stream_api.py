@@ -401,9 +401,7 @@ class StreamApi:
             else:
                 request.answer(answers.encode_error_response(request.kind, outcome.error))
 
-        erases, view = not asked.no_erase, self._engine.cluster_view
-        rules = view.choose_rules(RULES_6, host.assignment.group)
-        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=erases, rules=rules), answer)
+        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=not asked.no_erase, rules=RULES_6), answer)
 
 
 def _select_subject_page(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:

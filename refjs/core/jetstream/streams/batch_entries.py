@@ -26,7 +26,7 @@ from refjs.core.stream.store import stored_size
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind
 from refjs.core.types.json_text import quote
-from refjs.core.types.rules_level import ORIGINAL_RULES, RulesLevel
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_7
 from refjs.core.types.units import Nanos, Seq, Subject
 
 
@@ -38,12 +38,10 @@ def choose_entry_ends(log: Log[GroupEntry], messages: list[Publish]) -> list[int
     return publish_batch_boundaries(messages) if log.must_keep_entries_small() else [len(messages)]
 
 
-def make_batch_entry(
-    stream: Stream, messages: list[Publish], timestamp: Nanos, rules: RulesLevel
-) -> PublishBatch | ApiError:
+def make_batch_entry(stream: Stream, messages: list[Publish], timestamp: Nanos) -> PublishBatch | ApiError:
     """Return the log entry for an atomic batch that is committed at ``timestamp``, or an error that refuses it."""
     stamped = [with_timestamp(each, timestamp) for each in messages]
-    entry = PublishBatch(stamped, rules=rules if stream.config.discard_new_per_subject else ORIGINAL_RULES)
+    entry = PublishBatch(stamped, rules=RULES_7 if stream.config.discard_new_per_subject else ORIGINAL_RULES)
     return check_schedule_conflicts(stream, stamped) or check_counters(stream, stamped) or entry
 
 

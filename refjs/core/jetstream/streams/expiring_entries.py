@@ -1,8 +1,7 @@
-"""Builds the log entries that can store delete markers, in the newest form that every server can apply."""
+"""Builds the log entries that can store delete markers."""
 
 from __future__ import annotations
 
-from refjs.core.engine.engine import Engine
 from refjs.core.replica.entries import Adopt
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.stream.entries import Expire
@@ -12,17 +11,16 @@ from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_10, RulesLevel
 from refjs.core.types.units import Nanos
 
 
-def make_expire_entry(engine: Engine, config: StreamConfig, timestamp: Nanos) -> Expire:
+def make_expire_entry(config: StreamConfig, timestamp: Nanos) -> Expire:
     """Return the entry that removes the messages that have expired at ``timestamp``."""
-    return Expire(timestamp, rules=_choose_delete_marker_rules(engine, config))
+    return Expire(timestamp, rules=_choose_delete_marker_rules(config))
 
 
-def make_adopt_entry(engine: Engine, assignment: AssignStream, timestamp: Nanos) -> Adopt:
+def make_adopt_entry(assignment: AssignStream, timestamp: Nanos) -> Adopt:
     """Return the entry that applies the configuration in ``assignment``, which also removes expired messages."""
-    rules = _choose_delete_marker_rules(engine, decode_stream_config(assignment.config))
+    rules = _choose_delete_marker_rules(decode_stream_config(assignment.config))
     return Adopt(assignment.config, assignment.revision, timestamp, rules=rules)
 
 
-def _choose_delete_marker_rules(engine: Engine, config: StreamConfig) -> RulesLevel:
-    # Check every server, because an older server may receive a replica of this stream during an upgrade.
-    return engine.cluster_view.choose_rules(RULES_10) if config.subject_delete_marker_ttl > 0 else ORIGINAL_RULES
+def _choose_delete_marker_rules(config: StreamConfig) -> RulesLevel:
+    return RULES_10 if config.subject_delete_marker_ttl > 0 else ORIGINAL_RULES

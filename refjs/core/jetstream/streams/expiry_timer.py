@@ -104,5 +104,5 @@ class ExpiryTimer:
         # Delete markers get the timestamp of the ``Expire`` entry.
         config = host.replica.stream.config
         timestamp = host.timestamp() if config.subject_delete_marker_ttl > 0 else until
-        host.propose(make_expire_entry(host.engine, config, timestamp))
+        host.propose(make_expire_entry(config, timestamp))
         self.schedule_next_expiry()

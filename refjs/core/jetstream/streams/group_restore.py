@@ -119,7 +119,7 @@ class GroupRestore(RestoreTarget):
 
         for entry in last:
             self._group.propose(entry)
-        self._group.propose(make_adopt_entry(self._engine, self._group.assignment, self._group.timestamp()), announce)
+        self._group.propose(make_adopt_entry(self._group.assignment, self._group.timestamp()), announce)
 
     def discard_partial_stream(self, dropped: OnDone) -> None:
         self._dropped = dropped

@@ -23,7 +23,6 @@ the first step until the last entry has been applied.
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from collections.abc import Callable
 from heapq import heapify, heappop, heapreplace, nlargest
 from typing import Final, assert_never, final
@@ -48,7 +47,6 @@ from refjs.core.stream.search import is_count_expensive, start_registered_count
 from refjs.core.stream.store import MessageStore, stored_size_for_length
 from refjs.core.subject.grammar import has_no_empty_tokens
 from refjs.core.types.config import ConsumerConfig, DeliverPolicy, Retention, StreamConfig
-from refjs.core.types.rules_level import RULES_7, RulesLevel
 from refjs.core.types.units import Nanos, Seq
 
 PART: Final = 512
@@ -71,10 +69,6 @@ class SweptStream(RestoringGroup):
     engine: Engine
     leading: bool
     quota: AccountQuota
-
-    @abstractmethod
-    def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
-        """Return the highest rules level up to ``wanted`` that every replica can apply."""
 
 
 @final
@@ -234,7 +228,7 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
 
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1
     may_be_large = stream.engine.incremental and is_shared and len(replica.stream.store) > FEW
-    if is_shared and _would_lose_empty_tokens(replica, name) and stream.choose_rules(RULES_7) >= RULES_7:
+    if is_shared and _would_lose_empty_tokens(replica, name):
         stream.propose(DeleteConsumer(name, keeps_messages=True), sweep_after)
     elif may_be_large and len(find_unneeded_messages(replica.stream, replica.without(name), FEW)) > FEW:
         Sweep(stream, removal, make, lambda: len(replica.stream.store), finish).propose_next_removal(stream.engine.now)

@@ -1,4 +1,4 @@
-"""Raises the rules level of the log entries that end a schedule, if every server can apply it (STR-SCH-010)."""
+"""Raises the rules level of the log entries that end a schedule (STR-SCH-010)."""
 
 from __future__ import annotations
 
@@ -16,5 +16,4 @@ def raise_rules_if_ends_schedule(engine: Engine, message: Publish) -> None:
 
 def choose_schedule_ending_rules(engine: Engine) -> RulesLevel:
     """Return the level of an entry that ends a schedule."""
-    # The question covers every server, because the stream may get a replica on an older one during an upgrade.
-    return engine.cluster_view.choose_rules(RULES_10) if engine.profile.schedules else ORIGINAL_RULES
+    return RULES_10 if engine.profile.schedules else ORIGINAL_RULES

@@ -40,7 +40,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo, StreamInfo
-from refjs.core.types.rules_level import RULES_8, RulesLevel
+from refjs.core.types.rules_level import RULES_8
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -82,10 +82,6 @@ class SourcingGroup(StreamGroup):
     @abstractmethod
     def check_can_store(self, message: Publish) -> ApiError | None:
         """Return an error if the stream cannot currently store ``message``, and otherwise None."""
-
-    @abstractmethod
-    def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
-        """Return the highest rules level up to ``wanted`` that all replicas of the stream can apply."""
 
 
 @unique
@@ -413,7 +409,7 @@ class SourceReader(Worker):
             raise_rules_if_ends_schedule(self._engine, message)
         entry = Copied(self.key, previous, seq, self._identity, message)
         if self.key == MIRROR and stream.config.duplicate_window > 0:
-            entry.rules = self._group.choose_rules(RULES_8)
+            entry.rules = RULES_8
         self._group.propose(entry, self._on_proposal_applied)
 
     def _transform_subject(self, subject: Subject) -> Subject:

@@ -95,7 +95,6 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.records import GroupInfo, StreamInfo
-from refjs.core.types.rules_level import RULES_7, RulesLevel
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -227,9 +226,8 @@ class StreamHost(SweptStream):
     def _start_serving(self) -> None:
         forgotten, self._forgotten = self._forgotten, []
         is_interest = self.replica.stream.config.retention is Retention.INTEREST
-        keeps = is_interest and self.choose_rules(RULES_7) >= RULES_7
         for name in forgotten:
-            self.propose(DeleteConsumer(name, keeps_messages=keeps))
+            self.propose(DeleteConsumer(name, keeps_messages=is_interest))
         self._subscribe_to_subjects()
         for consumer in self.replica.consumers.values():
             self._start_serving_consumer(consumer, takes_over=True)
@@ -251,7 +249,7 @@ class StreamHost(SweptStream):
             self._pending_answers.send_or_discard_queued(leading=self.leading)
 
     def _propose_config(self) -> None:
-        self.propose(make_adopt_entry(self.engine, self.assignment, self.timestamp()))
+        self.propose(make_adopt_entry(self.assignment, self.timestamp()))
 
     def stop_serving(self) -> None:
         """Stop serving clients, because this replica is no longer the leader or the stream was removed."""
@@ -430,9 +428,6 @@ class StreamHost(SweptStream):
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
         over = is_due and self._check_storage_limits([message])
         return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
-
-    def choose_rules(self, wanted: RulesLevel) -> RulesLevel:
-        return self.engine.cluster_view.choose_rules(wanted, self.assignment.group)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
         """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
@@ -678,7 +673,7 @@ class StreamHost(SweptStream):
         """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""
         size = sum([len(each.body) for each in messages])
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(size)
-        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), self.choose_rules(RULES_7))
+        entry = make_batch_entry(self.replica.stream, messages, self.timestamp())
         decided = (self._check_storage_limits(messages, is_atomic=True) if is_due else None) or entry
         if isinstance(decided, PublishBatch):
             self.propose(decided, partial(self._batch_acks.reply_to_commit, reply, batch_id) if reply else None)

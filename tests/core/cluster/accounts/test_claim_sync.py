@@ -6,10 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound, PeerLost
-from refjs.core.cluster.messages import AccountNote
-from refjs.core.types.capability import Capability
-from refjs.core.types.units import MINUTE, SECOND, ServerId
+from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.options import ResolverKind
 from refjs.testing.identities import account_key, account_token, operator_key, token
 from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet
@@ -107,28 +104,6 @@ def test_an_old_hard_deletion_does_not_undo_an_upload(tmp_path: Path) -> None:
     net.run(3 * SECOND)
 
     assert site.admits(account) == [True] * 3
-
-
-@pytest.mark.req("PRO-AUT-021")
-def test_resolver_catches_up_from_older_servers_by_pack_request(tmp_path: Path) -> None:
-    """If its peers lack the capability, a server sends them no notes and uses a pack request instead."""
-    site = OperatorNet(tmp_path)
-    account = site.account()
-    net = site.start()
-    site.stop("n3")
-    site.push(site.jwt(account, {"conn": 0}))
-    net.cut = {("n3", "n1"), ("n3", "n2")}
-    net.start("n3")
-    net.heal()
-    net.sent.clear()
-
-    for source, target in [("n3", "n1"), ("n3", "n2"), ("n1", "n3"), ("n2", "n3")]:
-        net.step(source, PeerLost(ServerId(target)))
-        net.step(source, PeerFound(ServerId(target), frozenset({Capability.STORE_FORMAT_4})))
-    net.run(TRAVEL)
-
-    assert site.admits(account) == [False] * 3
-    assert not [each for *servers, each in net.sent if "n3" in servers and isinstance(each, AccountNote)]
 
 
 @pytest.mark.req("PRO-AUT-021")

@@ -7,12 +7,9 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound
-from refjs.core.cluster.messages import GroupMessage, PeerMessage, ReplicaNote
-from refjs.core.cluster.replica_work import IN_PARTS, Topic
-from refjs.core.raft.messages import InstallSnapshot
-from refjs.core.types.capability import ALL_CAPABILITIES, Capability
-from refjs.core.types.units import MILLISECOND, SECOND, ServerId
+from refjs.core.cluster.messages import PeerMessage, ReplicaNote
+from refjs.core.cluster.replica_work import Topic
+from refjs.core.types.units import MILLISECOND, SECOND
 from tests.core.cluster.recovery.test_write_once import STREAM, assert_whole, body, burst, filled, stored
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
@@ -102,23 +99,6 @@ def test_a_stopped_follower_does_not_keep_purged_messages_on_the_leader() -> Non
     erase(client, 1)
     net.run(30 * SECOND)
     assert not net.find_raft_groups(STREAM)[net.leader(STREAM)].work.sources
-
-
-@pytest.mark.req("CLU-REC-001")
-def test_a_follower_of_0_3_0_receives_a_snapshot_with_all_messages() -> None:
-    """The leader sends nothing that such a server cannot read."""
-    net, client = filled()
-    late = stop_follower(net)
-    erase(client, 1)
-    net.run(3 * SECOND)
-    net.step(net.leader(STREAM), PeerFound(ServerId(late), ALL_CAPABILITIES - {Capability.REPLICA_NOTES}))
-    net.sent.clear()
-    net.start(late)
-    net.run(25 * SECOND)
-    assert_whole(net, set(range(2, 201)))
-    sent = [each.message for _, _, each in net.sent if isinstance(each, GroupMessage)]
-    assert not [each for each in sent if isinstance(each, InstallSnapshot) and each.snapshot.data == IN_PARTS]
-    assert not parts_sent(net)
 
 
 def start_empty_follower(parts: int) -> tuple[ClusterNet, str]:

@@ -6,13 +6,10 @@ import json
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound
 from refjs.core.storage import segment_names
-from refjs.core.types.capability import ALL_CAPABILITIES, Capability
-from refjs.core.types.units import SECOND, ServerId
+from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from tests.core.cluster.recovery.test_write_once import (
-    STREAM,
     assert_whole,
     body,
     burst,
@@ -58,17 +55,6 @@ def test_an_erased_message_id_is_in_no_file_but_is_still_recognised() -> None:
     answer = client.request("s", b"", headers.build(b"", [(b"Nats-Expected-Last-Msg-Id", b"secret-id")]))
     assert answer is not None
     assert json.loads(answer.payload)["seq"] == 32
-
-
-@pytest.mark.req("STR-MDEL-001")
-def test_an_erased_message_id_stays_plain_while_a_replica_runs_0_3_0() -> None:
-    """Such a replica could not apply the entry that conceals the ID."""
-    net, client = stream()
-    old = ServerId(net.followers(STREAM)[0])
-    net.step(net.leader(STREAM), PeerFound(old, ALL_CAPABILITIES - {Capability.CONCEALED_IDS}))
-    client.store("s", b"x", "id")
-    erase(client, 1)
-    assert list(replica_on(net, net.leader(STREAM)).stream.window.ages) == [b"id"]
 
 
 @pytest.mark.req("STR-MDEL-001")

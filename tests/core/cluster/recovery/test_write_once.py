@@ -6,16 +6,14 @@ from typing import Any, Final, cast
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound
 from refjs.core.cluster.messages import GroupMessage
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.raft.messages import InstallSnapshot
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.cipher import NoKeys
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.types.capability import Capability
 from refjs.core.types.log_line import Level
-from refjs.core.types.units import SECOND, ServerId
+from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from sim.cluster.keys import Keys
@@ -215,17 +213,13 @@ def test_a_power_failure_after_any_write_leaves_a_whole_replica(compression: str
 
 
 @pytest.mark.req("CON-RST-001")
-@pytest.mark.parametrize(("has_old_server", "pending"), [(False, 1), (True, 3)])
-def test_consumer_reset_skips_old_values_only_if_all_replicas_can(*, has_old_server: bool, pending: int) -> None:
-    """A leader does not propose an entry that a server of 0.2.0 could not apply."""
+def test_consumer_reset_skips_old_values_on_all_replicas() -> None:
+    """A ``last_per_subject`` consumer has only the latest value pending after a reset."""
     net, client = stream()
     burst(client, 1, 2)
     config = {"durable_name": "C", "deliver_policy": "last_per_subject", "filter_subject": "s"}
     client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
     burst(client, 3, 4)
-    if has_old_server:
-        old = ServerId(net.followers(STREAM)[0])
-        net.step(net.leader(STREAM), PeerFound(old, frozenset({Capability.STORE_FORMAT_4})))
-    assert client.api("CONSUMER.RESET.S.C")["num_pending"] == pending
+    assert client.api("CONSUMER.RESET.S.C")["num_pending"] == 1
     net.run(2 * SECOND)
     assert len(set(net.digests("S"))) == 1
