@@ -12,6 +12,7 @@ from typing import Final, final
 
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities, Capability
+from refjs.core.types.rules_level import REQUIRED_RULES, RulesLevel, can_follow_rules
 from refjs.core.wire.record import parse_json_object
 
 PROTOCOL: Final = 2
@@ -114,8 +115,8 @@ def parse_hello(text: bytes) -> Hello | None:
     return None if given.failed else hello
 
 
-def incompatibility_reason(ours: Hello, theirs: Hello) -> str:
-    """Return the reason why two servers cannot form a cluster, or an empty string if they can."""
+def incompatibility_reason(ours: Hello, theirs: Hello, rules: RulesLevel = REQUIRED_RULES) -> str:
+    """Return why two servers cannot form a cluster that follows the level ``rules``, or an empty string if they can."""
     if theirs.protocol == 0:
         return NOT_REFJS_TEXT
     if theirs.protocol != ours.protocol:
@@ -129,6 +130,11 @@ def incompatibility_reason(ours: Hello, theirs: Hello) -> str:
         )
     if theirs.cluster != ours.cluster and not (ours.dynamic or theirs.dynamic):
         return f'Rejecting connection, cluster name "{theirs.cluster}" does not match "{ours.cluster}"'
+    if not can_follow_rules(theirs.capabilities, rules):
+        return (
+            f'server "{theirs.name}" runs an older version of refjs, which cannot follow the rules of store format '
+            f'{rules} that this cluster has adopted; upgrade it to the version of "{ours.name}"'
+        )
     if theirs.name == ours.name and theirs.server_id != ours.server_id:
         return duplicate_name_error(ours, theirs)
     return ""

@@ -62,6 +62,7 @@ from refjs.core.cluster.recovery.quorum_override import QuorumOverride
 from refjs.core.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
 from refjs.core.cluster.replica_work import Topic
 from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.rules_in_force import RulesInForce, read_stored_rules
 from refjs.core.cluster.storage_limits import StorageLimits
 from refjs.core.engine import tracing
 from refjs.core.engine.events import (
@@ -90,6 +91,7 @@ from refjs.core.types.config import Placement, StorageKind
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
+from refjs.core.types.rules_level import RulesLevel
 from refjs.core.types.units import ConnId, Nanos, ServerId
 
 _NOT_FOR_LATER: Final = (b"$", b"_")
@@ -122,11 +124,12 @@ class Node:
         self._leader_queries = LeaderQueries(
             self._roster, self._outgoing, self._logs.timers, self._answer_leader_query, self._try_admit_leader_query
         )
-        self._membership_manager = MembershipManager(self._logs, self._roster)
         self._lost_quorums = LostQuorums(self._logs, self._roster)
         self._cluster_view = GroupedClusterView(
             options, self._logs, self._roster, self._leader_queries, self._begin_handover
         )
+        self._membership_manager = MembershipManager(self._logs, self._roster, self._cluster_view)
+        self._rules_in_force = RulesInForce(self._cluster_view, self._roster)
         self.broker = Broker(
             options,
             now=now,
@@ -140,6 +143,7 @@ class Node:
         self._cluster_view.options = self.broker.options  # A reload changes only the broker's copy.
         self._storage_limits: StorageLimits | None = None
         if (jetstream := self.broker.jetstream) is not None:
+            self._cluster_view.rules = read_stored_rules(self._logs.groups[META])
             self._storage_limits = StorageLimits(self._logs, jetstream)
             MetadataRequests(self.broker.engine, jetstream, jetstream.streams, self._find_online_server_id)
         accounts = self.broker.accounts.by_name
@@ -514,13 +518,19 @@ class Node:
         led_before = group.led_since
         self._logs.refresh_group_timer_and_state(group)
         if group.name == META:
-            self._accounts.load_accounts_with_streams()
-            self._membership_manager.record_committed_members(group)
-            self._cluster_view.complete_server_removals()
-            self._cluster_view.record_preexisting_streams(self.broker.jetstream)
-            self._log_meta_leader(group.raft.leader)
-            if group.led_since and not led_before:
-                publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
+            self._follow_up_metadata(group, has_led=led_before > 0)
+
+    def _follow_up_metadata(self, meta: Group, *, has_led: bool) -> None:
+        """React to the metadata that has just been applied, and to a change of the meta leader."""
+        if self.broker.jetstream is not None:
+            self._rules_in_force.raise_if_all_can_follow(meta, self.broker.jetstream, self._logs.now)
+        self._accounts.load_accounts_with_streams()
+        self._membership_manager.record_committed_members(meta)
+        self._cluster_view.complete_server_removals()
+        self._cluster_view.record_preexisting_streams(self.broker.jetstream)
+        self._log_meta_leader(meta.raft.leader)
+        if meta.led_since and not has_led:
+            publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
 
     def _log_meta_leader(self, leader: ServerId) -> None:
         """Log the meta leader whenever it changes."""
@@ -644,6 +654,11 @@ class Node:
     def max_payload(self) -> int:
         """The largest payload a client may send, in bytes."""
         return self.broker.max_payload
+
+    @property
+    def rules(self) -> RulesLevel:
+        """The rules level in force. The embedding application must refuse a peer that cannot follow it."""
+        return self._cluster_view.rules
 
     @property
     def has_ever_joined_cluster(self) -> bool:

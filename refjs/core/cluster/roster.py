@@ -7,7 +7,8 @@ from typing import Final, final
 
 from refjs.core.cluster.events import SendPeer
 from refjs.core.cluster.messages import PeerMessage, ServerStatus
-from refjs.core.types.capability import ALL_CAPABILITIES, Capabilities, Capability
+from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities
+from refjs.core.types.rules_level import RulesLevel, can_follow_rules
 from refjs.core.types.units import SECOND, Nanos, ServerId, next_beat
 
 STATUS_INTERVAL: Final[Nanos] = 2 * SECOND
@@ -74,10 +75,9 @@ class Roster:
         """Return the latest status of ``server``, or None if it has never reported a status."""
         return self._describe() if server == self.me else self._statuses.get(server)
 
-    def has_capability(self, server: str, capability: Capability) -> bool:
-        """Return whether ``server`` announced ``capability`` when it last connected to this server."""
-        announced = self._capabilities.get(server)
-        return announced is not None and capability in announced
+    def can_follow(self, server: str, rules: RulesLevel) -> bool:
+        """Return whether ``server`` is known to apply the level ``rules``, from its latest connection to this one."""
+        return can_follow_rules(self._capabilities.get(server, REQUIRED_CAPABILITIES), rules)
 
     def heard_at(self, server: ServerId) -> Nanos:
         """Return the time of the last status message from ``server``, or 0 if none is recorded."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.types.config import Placement, StreamConfig
+from refjs.core.types.rules_level import LATEST_RULES, REQUIRED_RULES, RulesLevel
 
 if TYPE_CHECKING:
     from refjs.core.engine.cluster_state import ConsumerList, GroupView
@@ -32,6 +33,8 @@ class ClusterView(ABC):
 
     is_standalone: bool = False
     """Whether the server runs without a cluster."""
+    rules: RulesLevel = REQUIRED_RULES
+    """The rules level in force, which is the highest level of an entry that a leader may propose. It never falls."""
 
     @abstractmethod
     def groups(self) -> list[GroupView]:
@@ -151,6 +154,7 @@ class SingleServer(ClusterView):
 
     def __init__(self) -> None:
         self.is_standalone = True
+        self.rules = LATEST_RULES
 
     def groups(self) -> list[GroupView]:
         return []

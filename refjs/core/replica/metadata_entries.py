@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer
+from refjs.core.types.rules_level import REQUIRED_RULES, RulesLevel
 from refjs.core.types.units import Nanos, Subject
 
 
@@ -272,7 +273,22 @@ class RemoveStream:
         return self.group in ("", known.group)
 
 
-MetaEntry: TypeAlias = AssignStream | ReassignStream | FinalizeStream | RemoveStream
+@final
+class RaiseRules:
+    """Record that every server of the cluster can follow the level ``rules`` (``cluster.rules_in_force``).
+
+    The entry concerns no stream, so its account, name and group are empty.
+    """
+
+    __slots__ = ("account", "group", "name", "rules")
+
+    def __init__(self, rules: RulesLevel) -> None:
+        self.rules = rules
+        self.account = self.name = self.group = ""
+
+
+StreamMetaEntry: TypeAlias = AssignStream | ReassignStream | FinalizeStream | RemoveStream
+MetaEntry: TypeAlias = AssignStream | ReassignStream | FinalizeStream | RemoveStream | RaiseRules
 
 _ASSIGN: Final = 1
 _REMOVE: Final = 2
@@ -281,6 +297,7 @@ _FINALIZE_STREAM: Final = 4
 _ASSIGN_UPLOADED: Final = 5
 _REMOVE_GROUP: Final = 6
 _IN_TERM: Final = 8
+_RAISE_RULES: Final = 9
 _LEGIBLE_MAX: Final = 100
 
 
@@ -293,16 +310,7 @@ class MetadataCodec:
         writer = Writer()
         match entry:
             case AssignStream():
-                _write_assignment_type_tag(writer, entry)
-                writer.text(entry.account)
-                writer.text(entry.name)
-                writer.blob(entry.config)
-                writer.text(entry.group)
-                writer.texts(entry.peers)
-                writer.blob(entry.reply)
-                writer.i64(entry.timestamp)
-                writer.u64(entry.revision)
-                _write_initial_members_and_move(writer, entry)
+                _write_assignment(writer, entry)
             case ReassignStream():
                 writer.u64(_REASSIGN)
                 writer.text(entry.account)
@@ -326,6 +334,9 @@ class MetadataCodec:
                 writer.text(entry.name)
                 if entry.group:
                     writer.text(entry.group)
+            case RaiseRules():
+                writer.u64(_RAISE_RULES)
+                writer.u64(entry.rules)
             case _:
                 assert_never(entry)
         return writer.to_bytes()
@@ -345,27 +356,54 @@ def sanitize_file_name(name: str) -> str:
     )
 
 
-def write_assignments(assignments: list[AssignStream]) -> bytes:
-    """Encode all stream assignments canonically, for a snapshot of the metadata.
+def write_assignments(assignments: list[AssignStream], rules: RulesLevel = REQUIRED_RULES) -> bytes:
+    """Encode all stream assignments canonically, after the recorded level ``rules``, for a snapshot of the metadata.
 
     Reply subjects are omitted from the snapshot, because the create requests have already been answered.
     """
     codec, writer = MetadataCodec(), Writer()
+    if rules > REQUIRED_RULES:
+        writer.blob(codec.encode(RaiseRules(rules)))
     for each in assignments:
         writer.blob(codec.encode(each.succeeded_by(each.config, each.revision)))
     return writer.to_bytes()
 
 
 def read_assignments(data: bytes) -> list[AssignStream]:
-    """Decode the output of ``write_assignments``. Raise ``CorruptData`` if the bytes are invalid."""
+    """Return the assignments in the output of ``write_assignments``. Raise ``CorruptData`` if it is invalid."""
     codec, reader = MetadataCodec(), Reader(data)
     assignments: list[AssignStream] = []
     while not reader.at_end():
         entry = codec.decode(reader.blob())
-        if not isinstance(entry, AssignStream):
+        if isinstance(entry, AssignStream):
+            assignments.append(entry)
+        elif not isinstance(entry, RaiseRules):
             raise CorruptData("a metadata snapshot contains an entry that is not a stream assignment")
-        assignments.append(entry)
     return assignments
+
+
+def read_snapshot_rules(data: bytes) -> RulesLevel:
+    """Return the level in the output of ``write_assignments``."""
+    return read_recorded_rules(Reader(data).blob()) if data else REQUIRED_RULES
+
+
+def read_recorded_rules(entry: bytes) -> RulesLevel:
+    """Return the level that an encoded entry records, or the required level. No other kind of entry is decoded."""
+    reader = Reader(entry)
+    return reader.u64() if reader.u64() == _RAISE_RULES else REQUIRED_RULES
+
+
+def _write_assignment(writer: Writer, entry: AssignStream) -> None:
+    _write_assignment_type_tag(writer, entry)
+    writer.text(entry.account)
+    writer.text(entry.name)
+    writer.blob(entry.config)
+    writer.text(entry.group)
+    writer.texts(entry.peers)
+    writer.blob(entry.reply)
+    writer.i64(entry.timestamp)
+    writer.u64(entry.revision)
+    _write_initial_members_and_move(writer, entry)
 
 
 def _write_assignment_type_tag(writer: Writer, entry: AssignStream) -> None:
@@ -425,6 +463,8 @@ def _read_entry(reader: Reader) -> MetaEntry:
         return RemoveStream(reader.text(), reader.text())
     if kind == _REMOVE_GROUP:
         return RemoveStream(reader.text(), reader.text(), reader.text())
+    if kind == _RAISE_RULES:
+        return RaiseRules(reader.u64())
     raise CorruptData(f"unknown kind of metadata entry: {kind}")
 
 

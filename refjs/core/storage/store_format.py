@@ -22,7 +22,7 @@ from refjs.core.storage.cipher import Cipher, Keyring, WrongKey
 from refjs.core.storage.disk import Disk, DiskError, Unreadable
 from refjs.core.storage.encrypted_log import EncryptedFile
 
-FORMAT: Final = 10
+FORMAT: Final = 11
 """A release raises the format by at most one (docs/internals/contributing.md)."""
 MARKERS: Final = "meta~format.d/"
 STANDALONE_META: Final = "meta.d/"

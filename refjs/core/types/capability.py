@@ -44,6 +44,8 @@ class Capability(Enum):
     """The log entries of rules level 9."""
     STORE_FORMAT_10 = "store-format-10"
     """The log entries of rules level 10."""
+    STORE_FORMAT_11 = "store-format-11"
+    """The log entries of rules level 11, and the metadata entry that records a level."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]
@@ -51,5 +53,5 @@ Capabilities: TypeAlias = frozenset[Capability]
 ALL_CAPABILITIES: Final[Capabilities] = frozenset(Capability)
 """The capabilities of this version of refjs."""
 
-REQUIRED_CAPABILITIES: Final[Capabilities] = ALL_CAPABILITIES
+REQUIRED_CAPABILITIES: Final[Capabilities] = ALL_CAPABILITIES - {Capability.STORE_FORMAT_11}
 """The capabilities that this version uses without asking. A server that lacks one of them cannot join the cluster."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from refjs.core.types.capability import Capability
+from refjs.core.types.capability import Capabilities, Capability
 
 RulesLevel: TypeAlias = int
 
@@ -31,15 +31,18 @@ Below this level, TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reas
 """
 RULES_10: Final = 10
 """A delete marker clears the last message ID (STR-EXP-006). Copied and skipped messages end schedules (STR-SCH-010)."""
+RULES_11: Final = 11
+"""The level of 0.6.0."""
 
-LEVEL_CAPABILITIES: Final[dict[RulesLevel, Capability]] = {
-    RULES_6: Capability.CONCEALED_IDS,
-    RULES_7: Capability.STORE_FORMAT_7,
-    RULES_8: Capability.STORE_FORMAT_8,
-    RULES_9: Capability.STORE_FORMAT_9,
-    RULES_10: Capability.STORE_FORMAT_10,
-}
-"""The capability with which a server announces that it can apply each level."""
+REQUIRED_RULES: Final = RULES_10
+"""The level that every server of a cluster can follow. An entry above it needs ``ClusterView.rules``."""
+LATEST_RULES: Final = RULES_11
+_LEVEL_CAPABILITIES: Final[dict[RulesLevel, Capability]] = {RULES_11: Capability.STORE_FORMAT_11}
+
+
+def can_follow_rules(capabilities: Capabilities, rules: RulesLevel) -> bool:
+    """Return whether a server that has announced ``capabilities`` can apply the entries of the level ``rules``."""
+    return rules <= REQUIRED_RULES or _LEVEL_CAPABILITIES[rules] in capabilities
 
 
 def kind_for_rules(kinds: dict[int, RulesLevel], rules: RulesLevel) -> int:

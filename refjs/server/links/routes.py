@@ -22,6 +22,7 @@ from refjs.core.cluster.messages import PeerMessage
 from refjs.core.engine.cluster_state import RouteView
 from refjs.core.engine.events import Effect, Event
 from refjs.core.types.log_line import Level
+from refjs.core.types.rules_level import REQUIRED_RULES
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.server.connection import SocketConnection
 from refjs.server.current_config import CurrentConfig
@@ -300,6 +301,11 @@ class Routes:
         """Return the ``Hello`` message that describes this server."""
         return self._hello
 
+    def find_incompatibility(self, theirs: Hello) -> str:
+        """Return why the server that sent ``theirs`` cannot join this cluster, or an empty string if it can."""
+        node = self._node.cluster
+        return incompatibility_reason(self._hello, theirs, REQUIRED_RULES if node is None else node.rules)
+
     def now(self) -> Nanos:
         """Return the current time."""
         return self._node.clock.now()
@@ -335,7 +341,7 @@ class Routes:
         theirs = route.theirs
         assert theirs is not None, "the peer must have sent its Hello"
         route.credentials = theirs.user, theirs.password
-        reason = incompatibility_reason(self._hello, theirs)
+        reason = self.find_incompatibility(theirs)
         if reason:
             route.refuse(reason)
         else:

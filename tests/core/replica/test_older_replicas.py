@@ -103,7 +103,7 @@ def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["0.4.0"], scope="module")
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"], scope="module")
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
 @example(
     config=StreamConfig(name="S", subjects=["a"]),

@@ -262,6 +262,20 @@ def test_file_and_memory_streams_are_upgraded_under_load(tmp_path: Path, version
         asyncio.run(_replace_each(cluster, steps, "file", "memory"))
 
 
+@pytest.mark.long
+def test_a_server_of_0_5_0_is_refused_after_the_last_member_is_upgraded(tmp_path: Path) -> None:
+    """A member comes back with the old version and an empty store. Both sides log why, and neither crashes."""
+    old = check_out("0.5.0", tmp_path / "old")
+    with MixedCluster(tmp_path, None) as cluster:
+        asyncio.run(until_async(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
+        cluster.stop("n3")
+        shutil.rmtree(cluster.servers["n3"].store_dir)
+        cluster.start("n3", old)
+        assert all(each.wait_for_log("cannot follow the rules of store format 11") for each in cluster.servers.values())
+        assert "Route connection created" not in cluster.servers["n3"].log
+        assert not _TROUBLE.search(cluster.log), cluster.log
+
+
 def _is_migrated(server: ServerProcess) -> bool:
     return (server.store_dir / "jetstream" / f"{MARKERS}log~{FORMAT}").exists()
 

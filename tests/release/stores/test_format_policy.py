@@ -9,7 +9,7 @@ import pytest
 
 import refjs
 from refjs.core.storage.store_format import FORMAT
-from refjs.core.types.rules_level import LEVEL_CAPABILITIES, ORIGINAL_RULES
+from refjs.core.types.rules_level import LATEST_RULES
 from tests.support.released_refjs import COMMITS, PREVIOUS, check_out
 from tests.tools.tidy import ROOT
 
@@ -30,6 +30,5 @@ def test_every_earlier_version_in_the_changelog_has_its_commit() -> None:
 
 
 def test_each_rules_level_has_the_number_of_a_store_format() -> None:
-    """A release can therefore add only one level. ``choose_rules`` also needs a capability for every number."""
-    assert list(LEVEL_CAPABILITIES) == list(range(ORIGINAL_RULES + 1, max(LEVEL_CAPABILITIES) + 1))
-    assert max(LEVEL_CAPABILITIES) <= FORMAT
+    """A release can therefore add only one level."""
+    assert LATEST_RULES <= FORMAT

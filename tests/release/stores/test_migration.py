@@ -63,7 +63,8 @@ def test_a_standalone_migration_can_be_interrupted_anywhere(home: Path) -> None:
         restarted = copy_to_memory_disk(files)
         assert contents(restarted, keys) == expected
         assert [name for name in restarted.list("") if "/" not in name] == []
-        assert MARKER in files or files == before or not any(name.startswith("meta.d/") for name in files)
+        is_unchanged = {name: data for name, data in files.items() if name != f"{MARKERS}from~5"} == before
+        assert MARKER in files or is_unchanged or not any(name.startswith("meta.d/") for name in files)
 
 
 def metadata(files: Files, keys: Keyring) -> Recovered:

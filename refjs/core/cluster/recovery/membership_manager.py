@@ -10,6 +10,7 @@ from refjs.core.cluster.logs import META, ClusterLogs
 from refjs.core.cluster.membership_change import reshape
 from refjs.core.cluster.messages import GroupAbandoned, GroupMembersFinal
 from refjs.core.cluster.roster import Roster
+from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.api.stream_moves import make_move_entry
@@ -30,7 +31,8 @@ class MembershipManager:
     On a server that is not the meta leader, the membership manager only tracks which servers were removed.
     """
 
-    def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
+    def __init__(self, logs: ClusterLogs, roster: Roster, view: ClusterView) -> None:
+        self._view = view
         self._logs = logs
         self._roster = roster
         self._members: dict[ServerId, None] = {}
@@ -123,6 +125,8 @@ class MembershipManager:
         """
         status = self._roster.status(server)
         if status is None or not self._roster.is_staying(server, now):
+            return False
+        if not self._roster.can_follow(server, self._view.rules):  # It connected just before the level was raised.
             return False
         if server in self._members or not status.leader or status.leader in self._members:
             return True

@@ -26,9 +26,12 @@ from refjs.core.replica.metadata_entries import (
     AssignStream,
     FinalizeStream,
     MetaEntry,
+    RaiseRules,
     ReassignStream,
     RemoveStream,
+    StreamMetaEntry,
     read_assignments,
+    read_snapshot_rules,
     write_assignments,
 )
 from refjs.core.storage.body_store import UnreadableMessage
@@ -38,6 +41,7 @@ from refjs.core.subject.interest import Interest
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.rules_level import REQUIRED_RULES, RulesLevel
 from refjs.core.types.units import Subject
 
 if TYPE_CHECKING:
@@ -72,6 +76,8 @@ class JetStream(AccountWatcher):
         """Whether JetStream has been shut down on this server."""
         self.fault = ""
         """A description of the disk error that shut JetStream down, or an empty string."""
+        self.recorded_rules: RulesLevel = REQUIRED_RULES
+        """The rules level that the applied metadata records. A standalone server records none."""
         self.meta: Log[MetaEntry]
         self.meta, held = engine.logs.open_meta()
         engine.accounts.add_watcher(self)
@@ -263,10 +269,16 @@ class JetStream(AccountWatcher):
 
     def snapshot(self) -> bytes:
         """Serialize all stream assignments in a canonical encoding."""
-        return write_assignments([each for each in self.assignments() if not self._engine.logs.is_borrowed(each)])
+        own = [each for each in self.assignments() if not self._engine.logs.is_borrowed(each)]
+        return write_assignments(own, self.recorded_rules)
+
+    def _adopt_rules(self, rules: RulesLevel) -> None:
+        view = self._engine.cluster_view
+        self.recorded_rules, view.rules = max(self.recorded_rules, rules), max(view.rules, rules)
 
     def _restore(self, snapshot: bytes) -> None:
         """Load all stream assignments from a metadata snapshot, and delete streams that the snapshot omits."""
+        self._adopt_rules(read_snapshot_rules(snapshot))
         wanted = {entry.group: entry for entry in read_assignments(snapshot)}
         for streams in self.streams.values():
             for known in list(streams.assignments.values()):
@@ -303,6 +315,9 @@ class JetStream(AccountWatcher):
 
     def _apply_metadata_entry(self, entry: MetaEntry) -> ApiError | None:
         """Apply a committed metadata entry, or return an error if an earlier entry has made the entry invalid."""
+        if isinstance(entry, RaiseRules):
+            self._adopt_rules(entry.rules)
+            return None
         if entry.account not in self.streams:
             return self._apply_disabled_account_entry(entry)
         match entry:
@@ -317,7 +332,7 @@ class JetStream(AccountWatcher):
             case _:
                 assert_never(entry)
 
-    def _apply_disabled_account_entry(self, entry: MetaEntry) -> ApiError | None:
+    def _apply_disabled_account_entry(self, entry: StreamMetaEntry) -> ApiError | None:
         """Apply a metadata entry for an account that has JetStream disabled on this server."""
         key = (entry.account, entry.name)
         known = self._dormant.get(key)
