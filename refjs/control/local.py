@@ -15,6 +15,7 @@ from refjs.control.client import Control
 from refjs.control.fields import Json
 from refjs.control.hub import Hub
 from refjs.control.operations import ROOT
+from refjs.server.commands.chosen_options import with_default_host
 from refjs.server.log.logs import Log
 from refjs.server.options import MonitorConfig, ServerOptions
 from refjs.server.ports import RANDOM_PORT
@@ -32,7 +33,7 @@ class LocalHub:
 
     def __init__(self, options: ServerOptions | None = None) -> None:
         self._options = replace(
-            options or ServerOptions(),
+            with_default_host(options or ServerOptions(), "127.0.0.1"),
             host="127.0.0.1",
             port=RANDOM_PORT,
             jetstream=True,

@@ -19,10 +19,11 @@ from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands import running
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
+from refjs.server.conf.values import ConfigError
 from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions
-from refjs.server.ports import ANY_HOST, RANDOM_PORT
+from refjs.server.ports import RANDOM_PORT
 
 _LOOPBACK: Final = "127.0.0.1"
 _IDLE_TIMEOUT: Final = 60 * MINUTE
@@ -35,12 +36,14 @@ def serve(options: ServerOptions, flags: Values) -> int:
     token = os.environ.get(TOKEN_VARIABLE, "")
     # The defaults are set as flags, so that they also apply after a reload.
     flags.switches["jetstream"] = True
-    if not token and options.host == ANY_HOST:
-        flags.texts.setdefault("addr", _LOOPBACK)
+    flags.default_host = "" if token else _LOOPBACK
     if not options.monitor.port and not options.monitor.tls_port:
         flags.numbers["http_port"] = RANDOM_PORT
-    options = options_from_file_and_flags(flags)
-    refusal = _check_options(options, token)
+    try:
+        options = options_from_file_and_flags(flags)
+        refusal = _check_options(options, token)
+    except ConfigError as error:  # JetStream can make a setting unsupported.
+        refusal = str(error)
     ports = _parse_port_range(flags.texts.get("testing_ports", ""))
     if "testing_ports" in flags.texts and not ports:
         refusal = "--testing_ports needs a range of at least two ports, such as 4300-4399"
@@ -92,13 +95,13 @@ def _wait_for_kept_servers(hub: Hub) -> None:
 
 def _check_options(options: ServerOptions, token: str) -> str:
     """Return why a test server cannot run with these options, or an empty string."""
-    if options.cluster is not None:
+    if options.cluster is not None and (options.cluster.port or options.cluster.routes):
         return "--testing does not support routes; start it without them and run refjs ctl create --size 3"
     if options.monitor.tls_port:
         return "--testing does not support HTTPS monitoring; use -m instead"
     if not re.fullmatch("[!-~]*", token):
         return f"{TOKEN_VARIABLE} must consist of printable ASCII characters without spaces"
-    for host in (options.host, options.monitor.host or options.host):
+    for host, _ in options.addresses():
         if not token and not is_loopback(host):
             return f"--testing lets any client delete all data, so set {TOKEN_VARIABLE} to listen on {host}"
     return ""

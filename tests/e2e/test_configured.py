@@ -65,9 +65,9 @@ def test_monitoring_is_served_over_https(kind: Kind, tmp_path: Path) -> None:
 
 @pytest.mark.req("CFG-CLI-014", "CFG-MQTT-001")
 def test_unsupported_settings_are_reported_and_the_server_still_runs() -> None:
-    """A server with unsupported settings runs normally, logs one warning about them, and lists them in /varz."""
+    """With ``--ignore_unsupported``, a server runs, logs one warning about the settings, and lists them in /varz."""
     config = "http: 127.0.0.1:-1\nmqtt { port: -1 }\nprof_port: -1\n"
-    with RefjsServer(config=config) as server:
+    with RefjsServer("--ignore_unsupported", config=config) as server:
         assert exchange(server, b"PING\r\n")[1] == b"PONG\r\n"
         with urllib.request.urlopen(f"{server.monitor_url}/varz", timeout=30) as answer:
             assert json.load(answer)["not_served"] == ["mqtt", "prof_port"]

@@ -188,11 +188,12 @@ def test_a_preloaded_jwt_replaces_only_an_older_one(tmp_path: Path) -> None:
 
 @pytest.mark.req("PRO-AUT-022")
 def test_post_quantum_algorithms_are_not_supported(tmp_path: Path) -> None:
-    """A list with only ML-DSA-44 stops the server, and a longer list reports that algorithm as unsupported."""
+    """A list with only ML-DSA-44 stops the server, and a longer list is refused as unsupported."""
     path = tmp_path / "server.conf"
     path.write_text("allowed_algorithms: [ML-DSA-44]\n")
     with pytest.raises(ConfigError, match="add ed25519-nkey to allowed_algorithms"):
         read_config(str(path))
 
     path.write_text("allowed_algorithms: [ML-DSA-44, ed25519-nkey]\n")
-    assert "ML-DSA-44" in str(read_config(str(path)).not_served)
+    with pytest.raises(ConfigError, match="ML-DSA-44 is not supported by refjs: remove that algorithm"):
+        read_config(str(path))

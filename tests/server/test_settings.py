@@ -244,71 +244,6 @@ def test_wrong_file_encoding_is_named_in_the_error(
     assert cause in last
 
 
-_WITH_RC4 = (
-    "tls { allow_insecure_cipher_suites: on, cipher_suites: [TLS_RSA_WITH_RC4_128_SHA, TLS_AES_128_GCM_SHA256] }"
-)
-
-
-@pytest.mark.req("CFG-GW-001", "CFG-MQTT-001", "CFG-CLI-014")
-@pytest.mark.parametrize(
-    ("text", "name"),
-    [
-        ("mqtt { port: 1883 }", "mqtt"),
-        ("gateway { name: g }", "gateway"),
-        ("proxies { trusted: [] }", "proxies"),
-        ("syslog: true", "syslog"),
-        ("remote_syslog: x", "remote_syslog"),
-        ("prof_port: 1", "prof_port"),
-        ("proxy_protocol: true", "proxy_protocol"),
-        ("no_system: true", "no_system_account"),
-        ("ocsp: true", "ocsp"),
-        ("feature_flags { js_api_reply_v2: true }", "js_api_reply_v2"),
-        ('leafnodes { remotes: [{url: "ws://h", proxy { url: x }}] }', "a leafnode remote behind a proxy"),
-        ("tls { curve_preferences: [CurveP256, X25519] }", "curve_preferences [CurveP256 X25519]"),
-        (_WITH_RC4, "TLS_RSA_WITH_RC4_128_SHA"),
-    ],
-)
-def test_unsupported_setting_is_reported_and_fatal_with_strict(tmp_path: Path, text: str, name: str) -> None:
-    """An unsupported setting is reported with its location and ignored. With ``--strict``, it prevents startup."""
-    path = tmp_path / "f"
-    path.write_text(text)
-    options = read_config(str(path))
-    check(options)
-    assert [each.name for each in options.not_served] == [name]
-    assert options.not_served[0].location.startswith(f"{path}:1:")
-    assert isinstance(parse_command_line(["-c", str(path)]), Run)
-    assert parse_command_line(["--strict", "-c", str(path)]) == Refuse(
-        f"nats-server: {options.not_served[0].location}: {name} is not supported by refjs"
-    )
-
-
-def test_leaf_remote_with_a_proxy_is_disabled(tmp_path: Path) -> None:
-    """The server does not connect directly to a hub that is configured to be reached through a proxy."""
-    path = tmp_path / "f"
-    path.write_text('leafnodes { remotes: [{url: "ws://h", proxy { url: "http://p" }}, {url: "ws://h2"}] }')
-    leafnodes = read_config(str(path)).leafnodes
-    assert leafnodes is not None
-    assert [remote.disabled for remote in leafnodes.remotes] == [True, False]
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "authorization { users: [{user: a, proxy_required: true}] }",
-        "cluster { port: 1, permissions: { import: a } }",
-        "cluster { port: 1, tls { verify_cert_and_check_known_urls: true } }",
-        "tls { ocsp_peer: true }",
-        "tls { ca_certs_match: [a] }",
-    ],
-)
-def test_unsupported_security_setting_is_rejected(tmp_path: Path, text: str) -> None:
-    """A setting that restricts access, and that refjs cannot enforce, is rejected by name."""
-    path = tmp_path / "f"
-    path.write_text(text)
-    with pytest.raises(ConfigError, match="is not supported by refjs"):
-        check(read_config(str(path)))
-
-
 _HUB = 'accounts { $SYS { users: [{user: s}] } }\nleafnodes { remotes: [{ url: "nats://h:1", account: "%s" }] }'
 _CLUSTER = "server_name: n\ncluster { name: c, port: 1 }"
 
@@ -353,14 +288,6 @@ def test_invalid_or_reserved_domain_name_is_rejected(tmp_path: Path, domain: str
     path.write_text(f'jetstream {{ domain: "{domain}" }}')
     verdict = parse_command_line(["-t", "-c", str(path)])
     assert isinstance(verdict, Approve) if not refusal else verdict == Refuse(f"nats-server: {refusal}")
-
-
-@pytest.mark.req("CLU-DOM-003")
-def test_will_extend_hint_is_reported_as_unsupported(tmp_path: Path) -> None:
-    """A server that should extend its hub's JetStream starts with its own JetStream, and reports that."""
-    path = tmp_path / "f"
-    path.write_text(f"jetstream {{ extension_hint: will_extend }}\n{_HUB % '$SYS'}\n")
-    assert [each.name for each in read_config(str(path)).not_served] == ["extension_hint: will_extend"]
 
 
 KEYS = sorted({key for keys in BLOCKS.values() for key in keys.split()})
@@ -424,11 +351,11 @@ def test_flags_override_the_config_file(tmp_path: Path) -> None:
 def test_config_check_reports_startup_errors_and_unsupported_settings(tmp_path: Path) -> None:
     """``-t`` checks a file as startup does, and lists unsupported settings before it reports the file as valid."""
     path = tmp_path / "f"
-    path.write_text("mqtt { port: 1 }\nprof_port: 1\n")
+    path.write_text("syslog: true\nprof_port: 1\n")
     verdict = parse_command_line(["-t", "-c", str(path), "--profile", "1"])
     assert isinstance(verdict, Approve)
     warning, valid = verdict.sentence.splitlines()
-    missed = f"mqtt ({path}:1:0), prof_port ({path}:2:1), -profile"
+    missed = f"syslog ({path}:1:0), prof_port ({path}:2:1), -profile"
     assert warning.startswith(f"nats-server: Not supported by refjs and ignored: {missed} (")
     assert valid.startswith(f"nats-server: configuration file {path} is valid (sha256:")
     path.write_text("max_payload: 100, max_pending: 10\n")

@@ -7,7 +7,9 @@ from typing import Final
 from refjs.core.account.connection_kind import ConnectionKind, TlsState
 from refjs.core.engine.connection import Connection
 from refjs.core.types.json_members import Members, json_array
+from refjs.core.wire.connect import ConnectOptions
 
+_SEED_LENGTH: Final = 58
 _TYPES: Final = {ConnectionKind.CLIENT: "nats", ConnectionKind.WEBSOCKET: "websocket"}
 
 
@@ -18,29 +20,32 @@ def client_type(kind: ConnectionKind) -> str:
 
 def redacted_login_user(connection: Connection) -> str:
     """Return the user that logged in or tried to log in. An authentication token is redacted."""
-    if connection.admitted is not None and connection.admitted.user:
-        return connection.admitted.user
     options = connection.options
-    return options.user or options.nkey or ("[REDACTED]" if options.auth_token else "")
+    admitted = "" if connection.admitted is None else connection.admitted.user
+    return redact_user_name(admitted or options.user or options.nkey or options.auth_token, options)
+
+
+def redact_user_name(name: str, options: ConnectOptions) -> str:
+    """Return ``name``, unless it is a secret.
+
+    A leaf node sends its token as the user name too, and a client may send its seed instead of its public key.
+    """
+    is_seed = len(name) == _SEED_LENGTH and name.startswith("SU") and name.isalnum() and name.isupper()
+    return "[REDACTED]" if is_seed or (name != "" and name == options.auth_token) else name
 
 
 def jwt_and_issuer(connection: Connection) -> tuple[str, str]:
     """Return the connection's user JWT and the JWT's issuer key, or two empty strings if it has no JWT.
 
-    The JWT that an auth callout returned is not shown. Outside operator mode, the account stands in for its issuer.
+    A bearer JWT is not shown, because anyone who reads it could log in. Nor is the JWT that an auth callout returned.
+    Outside operator mode, the account stands in for its issuer.
     """
     admitted = connection.admitted
     if admitted is None or admitted.claims is None:
         return "", ""
     if admitted.by_callout:
         return "", admitted.claims.claims.issuer if connection.account.config.token else admitted.account
-    return connection.options.jwt, admitted.claims.claims.issuer
-
-
-def connz_jwt_and_issuer(connection: Connection) -> tuple[str, str]:
-    """Return ``jwt_and_issuer`` for ``/connz``, which omits a bearer JWT because anyone who reads it could log in."""
-    jwt, issuer_key = jwt_and_issuer(connection)
-    return "" if connection.admitted is not None and connection.admitted.is_bearer else jwt, issuer_key
+    return "" if admitted.is_bearer else connection.options.jwt, admitted.claims.claims.issuer
 
 
 def jwt_tags_of(connection: Connection) -> list[str]:

@@ -10,7 +10,7 @@ from refjs.core.account.closed_counts import Tally
 from refjs.core.account.config import GLOBAL
 from refjs.core.account.connection_kind import LEAF_KINDS, ConnectionKind
 from refjs.core.account.subscription import Subscription
-from refjs.core.engine.client_info import certificates_json, connz_jwt_and_issuer, jwt_tags_of, redacted_login_user
+from refjs.core.engine.client_info import certificates_json, jwt_and_issuer, jwt_tags_of, redacted_login_user
 from refjs.core.engine.connection import Connection
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.units import ConnId, Nanos
@@ -69,7 +69,7 @@ def encode_connection_record(connection: Connection) -> bytes:
             len(connection.subs),
         ]
     )
-    jwt, issuer_key = connz_jwt_and_issuer(connection)
+    jwt, issuer_key = jwt_and_issuer(connection)
     out.texts(
         [
             connection.host,

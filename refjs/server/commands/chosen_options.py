@@ -13,7 +13,8 @@ from refjs.server.conf.values import ConfigError, Value
 from refjs.server.layers import tls
 from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
-from refjs.server.settings import top, unsupported
+from refjs.server.settings import top
+from refjs.server.settings.unsupported import Tolerance
 from refjs.server.settings.urls import parse_url, redact_url
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
@@ -27,12 +28,16 @@ def options_from_file_and_flags(flags: Values, path: str = "", parsed: dict[str,
     the caller has already parsed it. Raise ``ConfigError`` if the configuration is invalid.
     """
     path = path or flags.texts.get("config", "")
-    options = apply_flags(
-        flags, top.read_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions()
-    )
-    if options.not_served and flags.is_any_enabled("strict"):
-        raise ConfigError(unsupported.format_strict_mode_error(options.not_served))
-    return options
+    base = top.parse_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions()
+    return top.check_support(apply_flags(flags, base), _choose_tolerance(flags))
+
+
+def _choose_tolerance(flags: Values) -> Tolerance:
+    if not flags.is_any_enabled("ignore_unsupported"):
+        return Tolerance.NONE if flags.is_any_enabled("strict") else Tolerance.HARMLESS
+    if flags.is_any_enabled("strict"):
+        raise ConfigError("--strict and --ignore_unsupported contradict each other: pass only one of them")
+    return Tolerance.ALL
 
 
 def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
@@ -40,6 +45,8 @@ def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
     texts, numbers = flags.texts, flags.numbers
     if " " in texts.get("server_name", ""):
         raise ConfigError("server name cannot contain spaces")
+    if flags.default_host:
+        base = with_default_host(base, flags.default_host)
     monitor = replace(
         base.monitor,
         port=numbers.get("http_port", base.monitor.port),
@@ -73,6 +80,17 @@ def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
     )
 
 
+def with_default_host(options: ServerOptions, host: str) -> ServerOptions:
+    """Return ``options`` with ``host`` for the client, WebSocket and leaf node listeners that ask for any address."""
+    websocket, leafnodes = options.websocket, options.leafnodes
+    return replace(
+        options,
+        host=host if options.host == ANY_HOST else options.host,
+        websocket=replace(websocket, host=host) if websocket and websocket.host == ANY_HOST else websocket,
+        leafnodes=replace(leafnodes, host=host) if leafnodes and leafnodes.host == ANY_HOST else leafnodes,
+    )
+
+
 def _resolve_bool_flag(flags: Values, base: bool, *names: str) -> bool:  # noqa: FBT001 - base is a value, not a mode
     said = [flags.switches[name] for name in names if name in flags.switches]
     return any(said) if said else base
@@ -90,7 +108,7 @@ def _apply_cluster_flags(flags: Values, base: ClusterConfig | None) -> ClusterCo
     """Return the cluster configuration with the cluster flags applied."""
     texts, numbers = flags.texts, flags.numbers
     listen, routes = texts.get("cluster_listen", ""), texts.get("routes", "")
-    if not listen and not routes and base is None:
+    if not listen and not routes and not texts.get("cluster_name") and base is None:
         return None
     old = base or ClusterConfig()
     config = replace(

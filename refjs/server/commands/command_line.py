@@ -80,7 +80,7 @@ def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) 
     """
     read = read_flags(arguments)
     if isinstance(read, BadFlag):
-        return ShowUsage(read.error_text)
+        return ShowUsage(_redact_arguments(read.error_text))
     flags, rest = read
     word = rest[0].lower() if rest else ""
     if flags.is_any_enabled("version") or word == "version":
@@ -90,7 +90,8 @@ def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) 
     if flags.is_any_enabled("help_tls"):
         return ShowTlsHelp()
     if rest:
-        return Refuse(f'nats-server: unrecognized command: "{rest[0]}"')
+        shown = "[REDACTED]" if flags.last_name in ("pass", "auth") else _redact_arguments(rest[0])  # an unquoted space
+        return Refuse(f'nats-server: unrecognized command: "{shown}"')
     if flags.texts.get("signal"):
         return SendSignal(flags.texts["signal"])
     if flags.texts.get("test_reload") and not flags.is_any_enabled("t"):
@@ -98,6 +99,12 @@ def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) 
     if flags.is_any_enabled("t") and not flags.texts.get("config"):
         return Refuse("nats-server: must specify [-c, --config] option to check configuration file syntax")
     return _test_config(flags) if flags.is_any_enabled("t") else _build_run_action_or_refusal(flags, prepare)
+
+
+def _redact_arguments(text: str) -> str:
+    from refjs.server.redaction import redact_secrets  # noqa: PLC0415 - only needed for an error
+
+    return redact_secrets(text)
 
 
 def _test_config(flags: Values) -> Approve | Refuse:

@@ -54,7 +54,8 @@ _SERVER: Final = (
         "file",
         "with -t: check if this file can be reloaded (exit code 3: it needs a restart)",
     ),
-    Flag(("strict",), Kind.SWITCH, "", "treat unsupported settings as errors, not warnings (refjs only)"),
+    Flag(("strict",), Kind.SWITCH, "", "refuse every unsupported setting, even a harmless one (refjs only)"),
+    Flag(("ignore_unsupported",), Kind.SWITCH, "", "ignore every unsupported setting, even if unsafe (refjs only)"),
     Flag(("testing",), Kind.SWITCH, "", "run an in-memory test server for refjs ctl (refjs only)"),
     Flag(("testing_ports",), Kind.TEXT, "from-to", "with --testing, use these ports for new servers (refjs only)"),
     Flag(("testing_child",), Kind.SWITCH, "", "with --testing, exit when standard input closes (refjs only)"),
@@ -147,12 +148,16 @@ class Values:
         self.switches: dict[str, bool] = {}
         self.not_served: list[str] = []
         """The flags on the command line that refjs does not support, spelled as the user typed them."""
+        self.last_name = ""
+        """The canonical name of the last flag on the command line."""
+        self.default_host = ""
+        """If it is set, the address of the listeners that would otherwise listen on all interfaces."""
         self.tls_optional = False
         """Whether client certificates are optional. A certificate that a client does present is still verified."""
 
     def set_flag_value(self, flag: Flag, spelling: str, value: str) -> str:
         """Store the value of a flag. Return an error message, or an empty string if the value is valid."""
-        name = flag.names[-1]
+        name = self.last_name = flag.names[-1]
         match flag.kind:
             case Kind.TEXT:
                 self.texts[name] = value
@@ -202,7 +207,7 @@ def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
             break
         spelling, has_value, value = word.removeprefix("-").removeprefix("-").partition("=")
         if not spelling or spelling.startswith("-"):
-            return BadFlag(f"bad flag syntax: {word}")
+            return BadFlag(f"bad flag syntax: {word.partition('=')[0] if spelling else word}")
         flag = _BY_NAME.get(spelling)
         if flag is None:
             return BadFlag(f"flag provided but not defined: -{spelling}")

@@ -25,6 +25,10 @@ _INT64_LIMIT: Final = 1 << 63
 _KEY: Final = "pk"
 """A dummy key, which lets the value of an environment variable be parsed as a ``key=value`` line."""
 
+_SECRET_KEY: Final = re.compile("pass|token|secret|seed|key|(?:^|_)ek$", re.IGNORECASE)
+_USUAL_VARIABLE: Final = re.compile("[A-Z][A-Z0-9_]*")
+_STRUCTURE: Final = (Kind.KEY, Kind.INCLUDE, Kind.MAP_END, Kind.ARRAY_END)
+
 _DEPTH_MAX: Final = 100
 _FILES_MAX: Final = 20_000
 _BYTES_MAX: Final = 64 << 20
@@ -116,6 +120,8 @@ class _Parser:
         self._top: dict[str, Value] = {}
         self._inside: list[dict[str, Value] | list[Value]] = [self._top]
         self._keys: list[Token] = []
+        self._secret_end = 0, 0
+        """The line and column at which the last secret would continue, if a separator in it has ended it early."""
 
     def parse(self, text: str) -> dict[str, Value]:
         """Return the top-level map."""
@@ -125,9 +131,26 @@ class _Parser:
                 raise ConfigError(f"Parse error on line {token.line}: '{token.text}'")
             if token.kind is Kind.END and open_key:
                 raise ConfigError(f"config is invalid ({self._token_location(token)})")
-            self._add_token_to_tree(token)
+            try:
+                self._add_token_to_tree(token)
+            except ConfigError:
+                if not self._is_secret(token):
+                    raise
+                where = f"the value of '{self._keys[-1].text}' on line {token.line}"
+                what = "a variable that is missing or invalid" if token.kind is Kind.VARIABLE else "an invalid number"
+                raise ConfigError(f"{where} is read as {what}: if it is a secret, put it in quotes") from None
             open_key = token.kind is Kind.KEY and token.text != "}"
         return self._top
+
+    def _is_secret(self, token: Token) -> bool:
+        """Return whether ``token`` is the value of a key such as ``password``, and so must not be quoted in errors."""
+        if token.kind in _STRUCTURE or not self._keys or not _SECRET_KEY.search(self._keys[-1].text):
+            return False
+        return token.kind is not Kind.VARIABLE or self._resolves_or_is_odd(token.text[1:])
+
+    def _resolves_or_is_odd(self, name: str) -> bool:
+        """Return whether an error about the variable would quote its value, or a name that looks like a password."""
+        return name in self._environment or _USUAL_VARIABLE.fullmatch(name) is None
 
     def _token_location(self, token: Token) -> Location:
         return Location(self._path, token.line, token.column)
@@ -156,8 +179,11 @@ class _Parser:
         if isinstance(inside, list):
             inside.append(Value(content, self._token_location(token)))
         else:
-            key = self._keys.pop()
-            inside[key.text] = Value(content, self._token_location(key))
+            is_secret, key = self._is_secret(token), self._keys.pop()
+            value = inside[key.text] = Value(content, self._token_location(key))
+            value.ends_secret = key.line == self._secret_end[0] and key.column <= self._secret_end[1]
+            if is_secret or value.ends_secret:
+                self._secret_end = token.line, token.column + len(token.text.encode()) + 1
 
     # -- includes and variables ------------------------------------------------------------------------------------
 

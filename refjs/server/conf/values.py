@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, TypeAlias, final
 
+from refjs.server.redaction import redact_secrets
+
 
 class Location(NamedTuple):
     """A position in a configuration file, used as the prefix of error messages."""
@@ -31,15 +33,17 @@ class Value:
     """A configuration value and its source location.
 
     For a map entry, ``location`` is the position of the key. For an array element, ``location`` is the position of the
-    element. ``used`` is true if the configuration refers to this value as a ``$variable``.
+    element. ``used`` is true if the configuration refers to this value as a ``$variable``. ``ends_secret`` is true if
+    the key directly follows an unquoted secret, so that it is probably the rest of that secret.
     """
 
-    __slots__ = ("content", "location", "used")
+    __slots__ = ("content", "ends_secret", "location", "used")
 
     def __init__(self, content: Content, location: Location = NOWHERE) -> None:
         self.content = content
         self.location = location
         self.used = False
+        self.ends_secret = False
 
 
 Content: TypeAlias = str | int | float | bool | Date | list[Value] | dict[str, Value]
@@ -47,3 +51,6 @@ Content: TypeAlias = str | int | float | bool | Date | list[Value] | dict[str, V
 
 class ConfigError(Exception):
     """The configuration is invalid. The message matches nats-server's and has one line per error."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(redact_secrets(text))

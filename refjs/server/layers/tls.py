@@ -131,7 +131,10 @@ def _set_version_and_ciphers(context: ssl.SSLContext, config: TlsConfig) -> None
         if unknown:
             raise TlsConfigError(f"tls: cipher suite {unknown[0]} is not supported by refjs")
         chosen = [_CIPHERS[name] for name in config.cipher_suites if name in _CIPHERS]
-        context.set_ciphers(":".join(chosen) or _USUAL_CIPHERS)
+        if chosen:
+            context.set_ciphers(":".join(chosen))
+        else:  # The list leaves TLS 1.2 without a cipher suite.
+            context.minimum_version = ssl.TLSVersion.TLSv1_3
     _set_curves(context, config.curve_preferences)
 
 
@@ -143,9 +146,9 @@ def knows_cipher(name: str) -> bool:
 def knows_curves(curves: Sequence[str]) -> bool:
     """Return whether refjs can apply the configured list of elliptic curves.
 
-    refjs supports an empty curve list, a single curve, or all four of the curves that nats-server offers.
+    Python can restrict OpenSSL to one curve, but not to a list. OpenSSL's default has more curves than any list.
     """
-    return not curves or frozenset(_CURVES).issubset(curves) or (len(curves) == 1 and _can_select_curve(curves[0]))
+    return not curves or (len(set(curves)) == 1 and _can_select_curve(curves[0]))
 
 
 def _can_select_curve(name: str) -> bool:
@@ -158,16 +161,13 @@ def _can_select_curve(name: str) -> bool:
 
 
 def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
-    """Restrict the TLS key exchange to one elliptic curve, if the configuration lists exactly one.
-
-    By default, OpenSSL offers all four of the curves that nats-server supports.
-    """
+    """Restrict the TLS key exchange to the configured elliptic curve, if there is one."""
     if not knows_curves(curves):
         shown, usable = " ".join(curves), ", ".join(filter(_can_select_curve, _CURVES))
         raise TlsConfigError(
             f"tls: curve_preferences [{shown}] is not supported by refjs: name one of {usable}, or remove the setting"
         )
-    if len(curves) == 1:
+    if curves:
         context.set_ecdh_curve(_CURVES[curves[0]])
 
 

@@ -36,12 +36,17 @@ class TlsClientLayer(Layer):
         self.state: TlsState | None = None
         self.failure = ""
 
-    async def perform_handshake(self, context: ssl.SSLContext, host: str) -> None:
-        """Perform the TLS handshake with the server ``host``. Raise ``ssl.SSLError`` or ``OSError`` on failure."""
+    async def perform_handshake(self, context: ssl.SSLContext, host: str, pins: frozenset[str] = frozenset()) -> None:
+        """Perform the TLS handshake with the server ``host``. Raise ``ssl.SSLError`` or ``OSError`` on failure.
+
+        If there are ``pins``, the server's public key must have one of these hashes.
+        """
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._handshake_done = asyncio.get_running_loop().create_future()
         self._continue_handshake(self._session, self._handshake_done)
         await self._handshake_done
+        if pins and (self.state is None or self.state.key_pin not in pins):
+            raise ConnectionRefusedError("certificate not pinned")
 
     # -- connection lifecycle --------------------------------------------------------------------------------------
 

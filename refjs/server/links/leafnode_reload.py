@@ -13,6 +13,7 @@ from refjs.core.account.config import GLOBAL
 from refjs.core.types.time_text import format_duration
 from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
+from refjs.server.redaction import REDACTED
 from refjs.server.settings.urls import redact_url
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
@@ -34,7 +35,7 @@ _FIXED: Final[tuple[tuple[str, Callable[[LeafConfig], str]], ...]] = (
     ("Host", lambda c: c.host if c.port else ""),
     ("Port", lambda c: str(c.port)),
     ("Username", lambda c: c.user),
-    ("Password", lambda c: c.password),
+    ("Password", lambda c: REDACTED if c.password else ""),
     ("Account", lambda c: c.account),
     ("AuthTimeout", lambda c: go_seconds(c.auth_timeout)),
     ("Advertise", lambda c: c.advertise),
@@ -59,7 +60,7 @@ def unsupported_changes(old: LeafConfig | None, new: LeafConfig | None) -> Itera
     before, after = old or LeafConfig(), new or LeafConfig()
     logged = False
     for name, value in _FIXED:
-        if value(before) != value(after):
+        if value(before) != value(after) or (name == "Password" and before.password != after.password):
             logged = True
             yield f'{_UNSUPPORTED} field "{name}": old={value(before)}, new={value(after)}'
     known = {remote_key(remote): remote for remote in before.remotes}

@@ -35,12 +35,15 @@ from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
 
-_PASSWORD: Final = re.compile(r"//([^:/@]*):[^@]*@")
 _WEB: Final = {"ws": 80, "wss": 443}
 """The WebSocket URL schemes and their default ports."""
 _JITTER: Final = 0.5
 """The maximum random jitter, as a fraction of the reconnect delay."""
 _REPORTED_EVERY: Final = 3600
+_SAME_DOMAIN: Final = (
+    "the hub has this cluster's domain, and extending its JetStream is not supported by refjs: "
+    "give the leaf its own domain, or set extension_hint: no_extend for a separate JetStream"
+)
 _JWT: Final = re.compile(r"-+BEGIN NATS USER JWT-+\s+(\S+)\s+-+END NATS USER JWT-+")
 _SEED: Final = re.compile(r"-+BEGIN USER NKEY SEED-+\s+(\S+)\s+-+END USER NKEY SEED-+")
 
@@ -167,9 +170,19 @@ def _port_or_default(url: Url) -> int:
 class HubRemote:
     """A configured leaf node remote, which keeps reconnecting to its hub while the server runs."""
 
-    def __init__(self, read_config: Callable[[], LeafRemote], reconnect: Nanos, node: EventLoop) -> None:
-        """``read_config`` returns the remote's current settings, and is not called after ``stop``."""
+    def __init__(
+        self,
+        read_config: Callable[[], LeafRemote],
+        reconnect: Nanos,
+        node: EventLoop,
+        refused_domain: Callable[[], str],
+    ) -> None:
+        """``read_config`` returns the remote's current settings, and is not called after ``stop``.
+
+        ``refused_domain`` returns the JetStream domain that the hub must not have, or an empty string.
+        """
         self._read_config = read_config
+        self._refused_domain = refused_domain
         remote = read_config()
         self._reconnect = reconnect
         self._node = node
@@ -201,7 +214,7 @@ class HubRemote:
     def monitoring_view(self) -> RemoteView:
         """Return the monitoring data for this leaf node remote."""
         is_connected = self._connection is not None and not self._connection.over.done()
-        urls = tuple(_PASSWORD.sub("//\\1:xxxxx@", url) for url in self._remote.urls)
+        urls = tuple(map(redact_url, self._remote.urls))
         return RemoteView(self._remote.account or GLOBAL, urls, is_connected)
 
     async def _reconnect_forever(self) -> None:
@@ -247,6 +260,8 @@ class HubRemote:
     ) -> None:
         """Wait for the hub's INFO, upgrade to TLS if required, and hand the connection to the broker."""
         info = await asyncio.wait_for(connection.greeting, self._remote.first_info_timeout / SECOND)
+        if info.domain and info.domain == self._refused_domain():
+            raise ConnectionRefusedError(_SAME_DOMAIN)
         options = self._credentials.signed_connect_options(url, info.nonce)
         if layer.state is None and self._wants_tls(url, info):
             await self._upgrade_to_tls(layer, tls_name)
@@ -257,11 +272,12 @@ class HubRemote:
 
     async def _upgrade_to_tls(self, layer: TlsClientLayer, tls_name: str) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()
-        await asyncio.wait_for(layer.perform_handshake(client_context(config), tls_name), config.timeout / SECOND)
+        handshake = layer.perform_handshake(client_context(config), tls_name, config.pinned_certs)
+        await asyncio.wait_for(handshake, config.timeout / SECOND)
 
     def _is_tls_first(self, url: Url) -> bool:
         config = self._remote.tls
-        return url.scheme == "wss" or (config is not None and config.handshake_first and url.scheme not in _WEB)
+        return url.scheme == "wss" or (config is not None and (config.handshake_first or url.scheme in _WEB))
 
     def _wants_tls(self, url: Url, info: LeafInfo) -> bool:
         return url.scheme not in _WEB and (self._remote.tls is not None or url.scheme == "tls" or info.tls_required)

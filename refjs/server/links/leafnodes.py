@@ -18,6 +18,7 @@ from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addre
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser, ServerOptions
+from refjs.server.settings.extension import find_refused_hub_domain
 
 _LOCAL: Final = ("127.", "[::1]")
 UNCOMPRESSED: Final = ("", "off", "disabled", "accept")
@@ -120,7 +121,12 @@ class LeafNodes:
         return {remote_key(remote): remote for remote in self._config.remotes if not remote.disabled}
 
     def _start_remote(self, key: RemoteKey, node: EventLoop) -> leafnode_remote.HubRemote:
-        remote = leafnode_remote.HubRemote(lambda: self._enabled_remotes()[key], self._config.reconnect, node)
+        remote = leafnode_remote.HubRemote(
+            lambda: self._enabled_remotes()[key],
+            self._config.reconnect,
+            node,
+            lambda: find_refused_hub_domain(self._current.options),
+        )
         remote.start()
         return remote
 

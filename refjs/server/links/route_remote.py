@@ -155,7 +155,8 @@ class RouteRemote:
             return False
         if theirs.tls_required:
             config = self._keeper.config.tls or TlsConfig()
-            await asyncio.wait_for(layer.perform_handshake(client_context(config), tls_name), config.timeout / SECOND)
+            handshake = layer.perform_handshake(client_context(config), tls_name, config.pinned_certs)
+            await asyncio.wait_for(handshake, config.timeout / SECOND)
         user, password = self.url.user, self.url.password or ""
         mine = (user, password) if user else (self._keeper.config.user, self._keeper.config.password)
         route.answer(replace(ours, user=mine[0], password=mine[1]), theirs)

@@ -13,6 +13,7 @@ from typing import Final, TextIO, final
 from refjs.core.types.log_line import Level
 from refjs.core.types.quoting import escape_unprintable
 from refjs.server.log.json_lines import json_line
+from refjs.server.redaction import redact_secrets
 
 _MODE: Final = 0o640
 _MICROSECONDS: Final = 1_000_000
@@ -56,11 +57,12 @@ class Log:
         """Write one line if its log level is enabled.
 
         Unprintable characters are escaped, so text from a client cannot forge a log line or control a terminal.
+        Recognizable secrets are redacted.
         """
         if (level is Level.DEBUG and not self.debugging) or (level is Level.TRACE and not self.tracing):
             return
         with suppress(OSError):  # Keep serving if the log pipe is closed or the disk is full.
-            self._out.write(self._format_line(level, text))
+            self._out.write(self._format_line(level, redact_secrets(text)))
             if self._size_max > 0 and self._path and self._out.tell() > self._size_max:
                 self._rotate_file()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from functools import partial
 from typing import Final, assert_never, final
 
 from refjs.core.types.log_line import Level
@@ -156,20 +157,26 @@ def _redacted_connect_line(options: bytes) -> bytes:
     those spellings too. If the CONNECT options are malformed, the secrets cannot be located, so all options are
     redacted.
     """
+    tokens: set[object] = set()
     try:
-        json.loads(_decode_utf8(options), object_pairs_hook=_check_secrets_are_strings)
+        json.loads(_decode_utf8(options), object_pairs_hook=partial(_collect_tokens, tokens))
     except (ValueError, TypeError, RecursionError):
         return b"CONNECT " + _REDACTED
-    return b"CONNECT " + _FIELD.sub(_redact_field_if_secret, options)
+    return b"CONNECT " + _FIELD.sub(partial(_redact_field_if_secret, tokens), options)
 
 
-def _check_secrets_are_strings(fields: list[tuple[str, object]]) -> None:
+def _collect_tokens(tokens: set[object], fields: list[tuple[str, object]]) -> None:
+    """Add the auth tokens to ``tokens``, because a leaf node repeats its token as the user name."""
     if any(name.casefold() in _SECRETS and not isinstance(value, str | None) for name, value in fields):
         raise TypeError("a secret is not a string")
+    tokens.update(value for name, value in fields if name.casefold() == "auth_token" and value)
 
 
-def _redact_field_if_secret(field: re.Match[bytes]) -> bytes:
-    if field[3] is None or json.loads(_decode_utf8(field[1])).casefold() not in _SECRETS:
+def _redact_field_if_secret(tokens: set[object], field: re.Match[bytes]) -> bytes:
+    if field[3] is None:
+        return field[0]
+    name, value = json.loads(_decode_utf8(field[1])).casefold(), json.loads(_decode_utf8(field[3]))
+    if name not in _SECRETS and not (name == "user" and value in tokens):
         return field[0]
     return b'%b%b"%b"' % (field[1], field[2], _REDACTED)
 

@@ -61,8 +61,7 @@ def parse_authorization_block(value: Value | None, notes: Notes) -> Authorizatio
         None if rights is None else parse_permissions(rights, notes),
         None if callout is None else _parse_callout(callout, notes),
     )
-    if block.take_bool("proxy_required"):
-        notes.add_error(value.location, "proxy_required is not supported by refjs")
+    block.take_unsupported_switch("proxy_required")
     block.report_unknown_fields()
     return found
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, assert_never, final
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.values import Content, Date, Location, Value
+from refjs.server.redaction import REDACTED, redact_secrets
 
 if TYPE_CHECKING:
     from refjs.server.options import NotServed
@@ -51,7 +52,7 @@ class Notes:
         self._warnings.append((location, f"{location}: {text}"))
 
     def add_unsupported(self, location: Location, name: str) -> None:
-        """Record a setting that refjs does not support. An unsupported setting is not an error."""
+        """Record a setting that refjs does not support. ``refjs.server.settings.unsupported`` decides on it."""
         self._not_served.append((location, name))
 
     def not_served(self) -> tuple[NotServed, ...]:
@@ -69,7 +70,7 @@ class Notes:
     def format_report(self) -> str:
         """Return all errors and warnings, one per line, sorted by location."""
         found = sorted(self._warnings + self._found, key=lambda found: found[0])
-        return "\n".join(dict.fromkeys(text for _, text in found))
+        return redact_secrets("\n".join(dict.fromkeys(text for _, text in found)))
 
 
 @final
@@ -149,7 +150,7 @@ class Block:
         """Report each field that was never parsed as an unknown field, unless it is referenced as a ``$variable``."""
         for key, value in self._fields.values():
             if not value.used:
-                self.add_error(value, self._unknown.format(go_quote(key)))
+                self.add_error(value, self._unknown.format(go_quote(REDACTED if value.ends_secret else key)))
 
     # -- typed fields ---------------------------------------------------------------------------------------------
 
@@ -188,6 +189,12 @@ class Block:
             return value.content
         self.add_wrong_type_error(value, "bool")
         return default
+
+    def take_unsupported_switch(self, *names: str) -> None:
+        """Record a boolean field as an unsupported setting if it is true."""
+        location = self.field_location(*names)
+        if self.take_bool(*names):
+            self.notes.add_unsupported(location, names[0])
 
     def take_duration(self, *names: str, default: Nanos = 0, called: str = "") -> Nanos:
         """Return the value of a duration field, such as ``"5s"``.

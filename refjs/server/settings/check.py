@@ -12,6 +12,7 @@ from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import format_duration
 from refjs.server.conf.values import ConfigError
 from refjs.server.options import ClusterConfig, LeafConfig, LeafRemote, ResolverKind, ServerOptions, WebSocketConfig
+from refjs.server.settings.extension import NO_EXTEND, WILL_EXTEND
 from refjs.server.settings.urls import parse_url, redact_url
 
 _MODES: Final = ("off", "none", "auto", "accept", "uncompressed", "fast", "better", "best")
@@ -19,7 +20,6 @@ _COMPRESSIONS: Final = frozenset(
     ("", "on", "false", "disabled", "enabled", "true", "default", *_MODES, *(f"s2_{mode}" for mode in _MODES))
 )
 _WEBSOCKET: Final = ("ws", "wss")
-_EXTENDS: Final = "will_extend"
 _RESERVED: Final = ("ACK", "FC", "SNAPSHOT", "EVENT")
 """The subject tokens that are reserved after the ``$JS.`` prefix and so cannot be JetStream domain names."""
 
@@ -48,7 +48,7 @@ def _find_option_errors(options: ServerOptions) -> Iterator[str]:
     if options.websocket is not None and options.websocket.port:
         yield from _find_websocket_errors(options, options.websocket, operated=operated)
     hint = options.js.extension_hint
-    if options.jetstream and options.cluster is not None and hint.lower() not in ("", _EXTENDS, "no_extend"):
+    if options.jetstream and options.cluster is not None and hint.lower() not in ("", WILL_EXTEND, NO_EXTEND):
         yield f"expected 'no_extend' for string value, got '{hint}'"
     yield from _find_domain_errors(options.js.domain)
     yield from _find_account_errors(options, operated=operated)
@@ -62,8 +62,6 @@ def _find_cluster_errors(options: ServerOptions, config: ClusterConfig) -> Itera
                 yield f"jetstream cluster requires `{name}` to be set"
     if " " in config.name:
         yield "cluster name cannot contain spaces"
-    if config.permissions is not None:
-        yield "cluster permissions is not supported by refjs"
     if config.compression not in _COMPRESSIONS:
         yield f"unsupported compression mode {go_quote(config.compression)}"
 
@@ -76,16 +74,6 @@ def _find_domain_errors(domain: str) -> Iterator[str]:
     subject = f"$JS.{domain}.API.>"
     if domain and not is_valid_config_subject(subject.encode()):
         yield f"invalid domain name: derived {go_quote(subject)} is not a valid subject"
-
-
-def extends_hub_domain(options: ServerOptions) -> bool:
-    """Return whether a leaf node is configured to join its hub's JetStream domain (CLU-DOM-003).
-
-    refjs does not support extending a hub's JetStream domain across a leaf node connection.
-    """
-    remotes = options.leafnodes.remotes if options.leafnodes is not None else ()
-    joins_system = any(remote.account == options.security.system_account for remote in remotes)
-    return options.js.extension_hint.lower() == _EXTENDS and joins_system
 
 
 def _find_no_auth_user_errors(name: str, security: SecurityConfig) -> Iterator[str]:
@@ -109,7 +97,7 @@ def _find_account_errors(options: ServerOptions, *, operated: bool) -> Iterator[
     if options.jetstream and system in known and known[system].jetstream is not None:
         yield "Not allowed to enable JetStream on the system account"
     if options.resolver.kind is ResolverKind.URL:
-        yield "a URL as the account resolver is not supported by refjs"
+        yield "a URL as the account resolver is not supported by refjs: use a full or a MEMORY resolver"
 
 
 def _find_default_domain_errors(options: ServerOptions, *, operated: bool) -> Iterator[str]:

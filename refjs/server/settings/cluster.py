@@ -61,7 +61,10 @@ def parse_cluster_block(value: Value | None, notes: Notes) -> ClusterConfig | No
 
 def _parse_route_permissions(value: Value | None, notes: Notes) -> Permissions | None:
     """Parse the route permissions. An empty block restricts nothing, so it counts as absent."""
-    return None if value is None or value.content == {} else parse_permissions(value, notes, bare=True)
+    if value is None or value.content == {}:
+        return None
+    notes.add_unsupported(value.location, "cluster permissions")
+    return parse_permissions(value, notes, bare=True)
 
 
 def _parse_cluster_name(block: Block) -> str:
@@ -118,5 +121,8 @@ def write_timeout(block: Block) -> None:
     refjs always closes a connection that misses its write deadline.
     """
     location = block.field_location("write_timeout")
-    if block.take_string("write_timeout", default="default") not in _WRITE_TIMEOUTS:
+    policy = block.take_string("write_timeout", default="default")
+    if policy not in _WRITE_TIMEOUTS:
         block.notes.add_error(location, "write_timeout must be 'default', 'close' or 'retry'")
+    elif policy == "retry":
+        block.notes.add_unsupported(location, "write_timeout: retry")

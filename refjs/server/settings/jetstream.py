@@ -99,7 +99,7 @@ def _parse_encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     if tpm is not None and not isinstance(tpm.content, dict):
         block.add_error(tpm, f"Expected a map to define JetStreamLimits, got {go_type_name(tpm.content)}")
     elif tpm is not None and tpm.content:
-        block.add_error(tpm, "tpm is not supported by refjs")
+        block.notes.add_unsupported(tpm.location, "tpm")
     return replace(config, cipher=_CIPHERS.get(cipher.lower(), "chacha"), key=key, prev_key=prev_key)
 
 

@@ -13,6 +13,7 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
 from refjs.server.ports import ANY_HOST
+from refjs.server.redaction import REDACTED
 from refjs.server.settings.addresses import read_leafnode_address
 from refjs.server.settings.authorization import parse_auth_timeout
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, go_type_name, wrong_type_message
@@ -97,8 +98,7 @@ def _parse_authorization(value: Value | None, notes: Notes) -> LeafConfig:
         users=() if listed is None else _parse_users(listed, notes),
         auth_timeout=parse_auth_timeout(block, "leafnode authorization")[0],
     )
-    if block.take_bool("proxy_required"):
-        notes.add_error(value.location, "proxy_required is not supported by refjs")
+    block.take_unsupported_switch("proxy_required")
     block.report_unknown_fields()
     if auth.nkey and not is_public_key(auth.nkey, Role.USER):
         notes.add_error(key_at, "Not a valid public nkey for leafnode authorization")
@@ -128,8 +128,7 @@ def _parse_users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
         block = Block(entry, notes)
         user = UserConfig(block.take_string("user", "username"), block.take_string("pass", "password"))
         found.append(LeafUser(user.name, user.password, "", block.take_string("account")))
-        if block.take_bool("proxy_required"):
-            notes.add_error(entry.location, "proxy_required is not supported by refjs")
+        block.take_unsupported_switch("proxy_required")
         block.report_unknown_fields()
     return tuple(found)
 
@@ -220,12 +219,12 @@ def _parse_nkey_seed(block: Block) -> str:
     try:
         decode_seed(value.content)
     except NkeyError:
-        block.add_error(value, f"Remote leafnode nkey is not a valid seed: {go_quote(value.content)}")
+        block.add_error(value, f"Remote leafnode nkey is not a valid seed: {go_quote(REDACTED)}")
     return value.content
 
 
 def _check_cluster_migrate_setting(block: Block) -> None:
-    """Validate and ignore the ``jetstream_cluster_migrate`` setting.
+    """Validate the ``jetstream_cluster_migrate`` setting, which refjs does not support.
 
     In nats-server, ``jetstream_cluster_migrate`` moves stream leadership away from a leaf node that has lost its hub
     connection.
@@ -236,13 +235,15 @@ def _check_cluster_migrate_setting(block: Block) -> None:
         block.notes.add_error_without_location(
             value.location, f"Expected boolean or map for jetstream_cluster_migrate, got {kind}"
         )
+    elif value is not None and value.content is not False:
+        block.notes.add_unsupported(value.location, "jetstream_cluster_migrate")
 
 
 def _parse_unsupported_proxy(block: Block) -> bool:
     """Return whether a leaf node remote is configured to use a proxy.
 
-    refjs does not support proxies, so it disables a remote that requires a proxy instead of connecting to the hub
-    directly.
+    refjs does not support proxies. With ``--ignore_unsupported``, it disables such a remote instead of connecting to
+    the hub directly.
     """
     value = block.take_field("proxy")
     if value is not None and not isinstance(value.content, dict):

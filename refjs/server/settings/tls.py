@@ -130,13 +130,15 @@ def _parse_tls_block(block: Block, *, of_routes: bool) -> TlsConfig:
     )
     location = block.field_location("verify_cert_and_check_known_urls")
     if _parse_bool(block, "verify_cert_and_check_known_urls"):
-        why = "is not supported by refjs" if of_routes else "not supported in this context"
-        block.notes.add_error(location, f"verify_cert_and_check_known_urls {why}")
+        if of_routes:
+            block.notes.add_unsupported(location, "verify_cert_and_check_known_urls")
+        else:
+            block.notes.add_error(location, "verify_cert_and_check_known_urls not supported in this context")
     _parse_bool(block, "cert_match_skip_invalid", error_text="expected '{}' to be a boolean")
     for name in _UNSUPPORTED:
         value = block.take_field(name)
         if value is not None and value.content is not False:
-            block.add_error(value, f"{name} is not supported by refjs")
+            block.notes.add_unsupported(value.location, name)
     block.report_unknown_fields()
     return config
 
@@ -254,22 +256,21 @@ def _parse_cipher_suites(block: Block, *, allow_insecure: bool) -> tuple[str, ..
     spoken = tuple(suite for suite in suites if contexts.knows_cipher(suite))
     if not spoken:
         return suites  # refjs supports none of the configured cipher suites.
-    for suite in suites:
-        if suite not in spoken:
-            block.notes.add_unsupported(location, suite)
+    if spoken != suites:
+        block.notes.add_unsupported(location, "cipher_suites with RC4 or 3DES")
     return spoken
 
 
 def _parse_curves(block: Block) -> tuple[str, ...]:
     """Parse the ``curve_preferences`` setting.
 
-    If OpenSSL cannot apply the configured curves, report the setting as unsupported and use OpenSSL's default curves.
+    If OpenSSL cannot apply the configured curves, record the setting as unsupported and return no curves.
     """
     location = block.field_location("curve_preferences")
     curves = _parse_names_from_allowed_set(block, "curve_preferences", CURVES, "curve preference")
     if contexts.knows_curves(curves):
         return curves
-    block.notes.add_unsupported(location, f"curve_preferences [{' '.join(curves)}]")
+    block.notes.add_unsupported(location, "curve_preferences")
     return ()
 
 

@@ -35,8 +35,8 @@ from refjs.server.settings.accounts import accounts
 from refjs.server.settings.addresses import read_listen_address
 from refjs.server.settings.authorization import Authorization, check_method_conflicts, parse_authorization_block
 from refjs.server.settings.block import Block, Notes, go_type_name, iter_map_entries, wrong_type_message
-from refjs.server.settings.check import extends_hub_domain
 from refjs.server.settings.cluster import parse_cluster_block, write_timeout
+from refjs.server.settings.extension import find_unsupported_extension
 from refjs.server.settings.imports import check_imports_and_exports, expand_account_hashes
 from refjs.server.settings.jetstream import JetStreamBlock, parse_jetstream_block
 from refjs.server.settings.leafnodes import parse_leafnodes_block
@@ -44,7 +44,7 @@ from refjs.server.settings.listeners import parse_monitor_config, parse_websocke
 from refjs.server.settings.mappings import parse_subject_mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import parse_tls_config
-from refjs.server.settings.unsupported import record_unsupported_settings
+from refjs.server.settings.unsupported import Tolerance, record_unsupported_settings, refuse_unsupported_settings
 
 _INT32_MAX: Final = (1 << 31) - 1
 _JWT_CONNECT_LINE: Final = 65_536
@@ -59,7 +59,21 @@ _JETSTREAM_TWICE: Final = "Duplicate 'store_dir' configuration"
 
 
 def read_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:
-    """Return the server options from the configuration file ``path``.
+    """Return the options of ``parse_config``. Also raise ``ConfigError`` for a setting that is unsafe to ignore."""
+    return check_support(parse_config(path, store_dir, parsed), Tolerance.HARMLESS)
+
+
+def check_support(options: ServerOptions, tolerance: Tolerance) -> ServerOptions:
+    """Return ``options`` with all unsupported settings listed. Raise ``ConfigError`` for those beyond ``tolerance``."""
+    not_served = options.not_served + find_unsupported_extension(options)
+    if not options.jetstream or options.cluster is None or not options.cluster.port:  # No leader could move.
+        not_served = tuple(each for each in not_served if each.name != "jetstream_cluster_migrate")
+    refuse_unsupported_settings(not_served, tolerance)
+    return replace(options, not_served=not_served)
+
+
+def parse_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:
+    """Return the server options from the configuration file ``path``, whether or not refjs supports them all.
 
     Raise a ``ConfigError`` that lists every error in the configuration file. If ``store_dir`` was given on the command
     line, the configuration file must not set a store directory too. ``parsed`` is the content of the file, if the
@@ -72,8 +86,7 @@ def read_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None 
         notes.add_error(_source_location_of_store_dir(values), _JETSTREAM_TWICE)
     if notes:
         raise ConfigError(f"{notes.format_report()}{encoding_hint(Path(path).read_bytes(), path)}")
-    if options.jetstream and extends_hub_domain(options):
-        notes.add_unsupported(_source_location_of_field(values, "jetstream"), "extension_hint: will_extend")
+    _record_unsupported_certificate_mapping(options, Block(Value(values), notes))
     warnings = notes.format_report() if values else f"{path}: {EMPTY}"
     return replace(options, config_warnings=warnings, not_served=notes.not_served())
 
@@ -213,6 +226,18 @@ def _check_duplicate_users(
         seen.add(name)
 
 
+def _record_unsupported_certificate_mapping(options: ServerOptions, top: Block) -> None:
+    """Record each ``verify_and_map`` that would only verify, because refjs maps certificates only for all clients."""
+    websocket = None if options.security.verify_and_map else options.websocket
+    for config, names, whom in (
+        (options.leafnodes, ("leafnodes", "leaf"), "leaf nodes"),
+        (options.cluster, ("cluster",), "routes"),
+        (websocket, ("websocket", "ws"), "WebSocket clients only"),
+    ):
+        if config is not None and config.tls is not None and config.tls.verify_and_map:
+            top.notes.add_unsupported(top.field_location(*names), f"verify_and_map for {whom}")
+
+
 def _parse_system_account(block: Block) -> str:
     value = block.take_field("system_account", "system")
     if value is None:
@@ -232,10 +257,6 @@ def _parse_server_name(block: Block) -> str:
     if " " in name:
         block.notes.add_error(location, "server name cannot contain spaces")
     return name
-
-
-def _source_location_of_field(values: dict[str, Value], name: str) -> Location:
-    return Block(Value(values), Notes()).field_location(name)
 
 
 def _source_location_of_store_dir(values: dict[str, Value]) -> Location:

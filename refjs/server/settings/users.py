@@ -50,8 +50,7 @@ def _parse_user(value: Value, notes: Notes) -> UserConfig:
         None if rights is None else parse_permissions(rights, notes),
         connection_types(block),
     )
-    if block.take_bool("proxy_required"):
-        notes.add_error(value.location, "proxy_required is not supported by refjs")
+    block.take_unsupported_switch("proxy_required")
     well_typed = block.is_valid
     block.report_unknown_fields()
     if not well_typed:

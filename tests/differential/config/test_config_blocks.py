@@ -12,7 +12,7 @@ import pytest
 from refjs.server.conf.values import ConfigError
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
-from refjs.server.settings.unsupported import format_strict_mode_error
+from refjs.server.settings.unsupported import Tolerance, refuse_unsupported_settings
 from refjs.testing.peer import RealServer, ServerNotReadyError
 from tests.differential.config.conf_checker import real_verdict
 from tests.support.conf_blocks import BLOCKS, MORE, VALUES
@@ -42,6 +42,7 @@ def shown(verdict: str) -> set[str]:
     verdict = _ANYWHERE.sub("", _FORMATTED.sub(r"\1", verdict))
     verdict = verdict.replace("to be a boolean or 'optional'", "to be a boolean")  # since 2.15.3
     verdict = re.sub(r"(?<=for an account: )[^\"].*", "...", verdict)
+    verdict = re.sub(r"(?<=is not a valid seed: ).*", "...", verdict)  # refjs does not quote a secret.
     return {line for line in verdict.split("\n") if line and "runtime error" not in line}
 
 
@@ -68,10 +69,9 @@ def our_verdict(path: Path, *, together: bool = False) -> str:
         return str(error)
     try:
         check(options)
+        refuse_unsupported_settings(options.not_served, Tolerance.NONE)
     except ConfigError as error:
         return options.config_digest if str(error) == _ONLY_AT_THE_START else str(error)
-    if options.not_served:
-        return format_strict_mode_error(options.not_served)
     return options.config_warnings or options.config_digest
 
 

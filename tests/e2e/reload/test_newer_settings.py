@@ -105,7 +105,8 @@ def test_a_reload_changes_the_certificate_of_the_websocket_listener(kind: Kind, 
         )
         assert ssl.get_server_certificate((server.host, port), timeout=30) == second.cert_file.read_text()
         mapping = frame.format(port, second.cert_file, second.key_file, "verify_and_map: true")
-        assert "config reload not supported for Websocket" in _reload(server, mapping)
+        refusal = "is not supported by refjs" if kind is RefjsServer else "config reload not supported for Websocket"
+        assert refusal in _reload(server, mapping)
 
 
 @pytest.mark.req("CFG-RLD-010")

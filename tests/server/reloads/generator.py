@@ -116,7 +116,8 @@ def _list_tls_choices(site: Site, block: str, *, is_fixed: bool = False) -> Choi
         # Without ``verify``, a server asks for no certificate, and so its pins admit nobody.
         choices["+pins"] = [None, None, *[{"pinned_certs": each, "verify": True} for each in pins]]
         choices["timeout"] = [20, 30]
-        choices["verify_and_map"] = [None] * 7 + [True]
+        if block == "tls":  # The other blocks refuse the setting.
+            choices["verify_and_map"] = [None] * 7 + [True]
     return {f"{block}.{name}": values for name, values in choices.items()}
 
 

@@ -15,6 +15,7 @@ from refjs.core.account.verdict import Admitted, Hashed, LoginRefused, Undecided
 from refjs.core.broker.clients.authenticator import Authenticator
 from refjs.core.broker.clients.connection_limit import TOO_MANY
 from refjs.core.broker.clients.static_users import StaticUsers, finish_bcrypt_check_now
+from refjs.core.engine.client_info import redact_user_name
 from refjs.core.engine.connection import Connection
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.events import CheckPassword
@@ -303,7 +304,7 @@ def rejected_user_log_suffix(
     if options.nkey:
         return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
-        return f" - User {go_quote(options.user)}"
+        return f" - User {go_quote(redact_user_name(options.user, options))}"
     if options.jwt and reads_jwts:
         return f" - JWT User {go_quote(verified.user)}" if verified is not None and verified.claims is not None else ""
     return ' - Token "[REDACTED]"' if options.auth_token else ""
@@ -313,7 +314,8 @@ def _format_log_label_suffix(account: Account, options: ConnectOptions, admitted
     """Return the client and user details that are appended to a connection's log label after CONNECT."""
     version = f"v{options.version}" if options.version else ""
     client = ":".join(part for part in (version, options.lang, options.name) if part)
-    user = f"nkey:{options.nkey}" if options.nkey else f"user:{options.user}" if options.user else ""
+    name = redact_user_name(options.user, options)
+    user = f"nkey:{options.nkey}" if options.nkey else f"user:{name}" if name else ""
     user = user or ("token" if options.auth_token else f"user:{admitted.user}" if admitted.user else "")
     is_named = bool(options.nkey or (admitted.by_callout and options.user))
     user = f"jwt:{admitted.user}" if admitted.claims is not None and not is_named else user

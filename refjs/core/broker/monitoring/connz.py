@@ -17,7 +17,7 @@ from refjs.core.broker.monitoring.page_source import (
 from refjs.core.engine.client_info import (
     certificates_json,
     client_type,
-    connz_jwt_and_issuer,
+    jwt_and_issuer,
     jwt_tags_of,
     redacted_login_user,
 )
@@ -217,7 +217,7 @@ def _add_user_jwt_fields(members: Members, connection: _Shown) -> None:
         jwt, issuer_key, tags = connection.jwt, connection.issuer_key, list(connection.tags)
         tag = connection.account_tag if connection.has_account else ""
     else:
-        jwt, issuer_key = connz_jwt_and_issuer(connection)
+        jwt, issuer_key = jwt_and_issuer(connection)
         tag, tags = connection.account.tag, jwt_tags_of(connection)
     members.add_string_if_set("jwt", jwt)
     members.add_string_if_set("issuer_key", issuer_key)

@@ -1,0 +1,1 @@
+"""Plants secrets in configurations, flags and reloads, and searches every output of the server for them."""
