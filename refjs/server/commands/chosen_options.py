@@ -14,7 +14,7 @@ from refjs.server.layers import tls
 from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
 from refjs.server.settings import top
-from refjs.server.settings.unsupported import Tolerance
+from refjs.server.settings.unsupported import Tolerance, check_support
 from refjs.server.settings.urls import parse_url, redact_url
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
@@ -29,7 +29,7 @@ def options_from_file_and_flags(flags: Values, path: str = "", parsed: dict[str,
     """
     path = path or flags.texts.get("config", "")
     base = top.parse_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions()
-    return top.check_support(apply_flags(flags, base), _choose_tolerance(flags))
+    return check_support(apply_flags(flags, base), _choose_tolerance(flags))
 
 
 def _choose_tolerance(flags: Values) -> Tolerance:

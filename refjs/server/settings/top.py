@@ -36,7 +36,6 @@ from refjs.server.settings.addresses import read_listen_address
 from refjs.server.settings.authorization import Authorization, check_method_conflicts, parse_authorization_block
 from refjs.server.settings.block import Block, Notes, go_type_name, iter_map_entries, wrong_type_message
 from refjs.server.settings.cluster import parse_cluster_block, write_timeout
-from refjs.server.settings.extension import find_unsupported_extension
 from refjs.server.settings.imports import check_imports_and_exports, expand_account_hashes
 from refjs.server.settings.jetstream import JetStreamBlock, parse_jetstream_block
 from refjs.server.settings.leafnodes import parse_leafnodes_block
@@ -44,7 +43,7 @@ from refjs.server.settings.listeners import parse_monitor_config, parse_websocke
 from refjs.server.settings.mappings import parse_subject_mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import parse_tls_config
-from refjs.server.settings.unsupported import Tolerance, record_unsupported_settings, refuse_unsupported_settings
+from refjs.server.settings.unsupported import Tolerance, check_support, record_unsupported_settings
 
 _INT32_MAX: Final = (1 << 31) - 1
 _JWT_CONNECT_LINE: Final = 65_536
@@ -61,15 +60,6 @@ _JETSTREAM_TWICE: Final = "Duplicate 'store_dir' configuration"
 def read_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:
     """Return the options of ``parse_config``. Also raise ``ConfigError`` for a setting that is unsafe to ignore."""
     return check_support(parse_config(path, store_dir, parsed), Tolerance.HARMLESS)
-
-
-def check_support(options: ServerOptions, tolerance: Tolerance) -> ServerOptions:
-    """Return ``options`` with all unsupported settings listed. Raise ``ConfigError`` for those beyond ``tolerance``."""
-    not_served = options.not_served + find_unsupported_extension(options)
-    if not options.jetstream or options.cluster is None or not options.cluster.port:  # No leader could move.
-        not_served = tuple(each for each in not_served if each.name != "jetstream_cluster_migrate")
-    refuse_unsupported_settings(not_served, tolerance)
-    return replace(options, not_served=not_served)
 
 
 def parse_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:

@@ -7,12 +7,14 @@ setting that ``_TREATMENTS`` calls harmless is ignored, so a setting that is mis
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from enum import Enum, unique
 from typing import Final, NamedTuple
 
 from refjs.server.conf.values import ConfigError, Value
-from refjs.server.options import NotServed
+from refjs.server.options import NotServed, ServerOptions
 from refjs.server.settings.block import Block, go_type_name, iter_map_entries
+from refjs.server.settings.extension import find_unsupported_extension
 
 
 @unique
@@ -69,6 +71,15 @@ _BLOCKS: Final = {
 }
 _SWITCHES: Final = (("syslog",), ("proxy_protocol",), ("no_system_account", "no_system", "no_sys_acc"))
 _WITHOUT_EFFECT: Final = ("prof_block_rate", "connect_error_reports", "reconnect_error_reports")
+
+
+def check_support(options: ServerOptions, tolerance: Tolerance) -> ServerOptions:
+    """Return ``options`` with all unsupported settings listed. Raise ``ConfigError`` for those beyond ``tolerance``."""
+    not_served = options.not_served + find_unsupported_extension(options)
+    if not options.jetstream or options.cluster is None or not options.cluster.port:  # No leader could move.
+        not_served = tuple(each for each in not_served if each.name != "jetstream_cluster_migrate")
+    refuse_unsupported_settings(not_served, tolerance)
+    return replace(options, not_served=not_served)
 
 
 def refuse_unsupported_settings(not_served: Iterable[NotServed], tolerance: Tolerance) -> None:
