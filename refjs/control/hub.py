@@ -134,7 +134,7 @@ class Hub:
             websocket=None,
             leafnodes=None,
             trace=False,
-            js=replace(base.js, sync_always=sync_always or base.js.sync_always),
+            js=replace(base.js, sync_always=True, defers_fsync=False) if sync_always else base.js,
         )
         loop = asyncio.get_running_loop()
         handler = loop.get_exception_handler()

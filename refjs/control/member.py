@@ -117,9 +117,13 @@ class Member:
         self._synced_at = self.sandbox.now
 
     @property
+    def _lacks_synced_acks(self) -> bool:
+        return Guarantee.SYNCED_ACKS in self.sandbox.without and not self.server.options.js.sync_always
+
+    @property
     def _acks_before_sync(self) -> bool:
-        is_clustered = len(self.sandbox.members) > 1
-        return is_clustered and Guarantee.SYNCED_ACKS in self.sandbox.without and not self._options.sync_always
+        """Whether a clustered server is told that an fsync has completed although it has not."""
+        return len(self.sandbox.members) > 1 and self._lacks_synced_acks
 
     # -- the interface for ``Server`` -------------------------------------------------------------------------------
 
@@ -298,6 +302,7 @@ class Member:
         sandbox, options = self.sandbox, self._options
         seed = sandbox.rng.next64()
         if len(sandbox.members) == 1:
+            options = replace(options, sync_always=options.sync_always and not self._lacks_synced_acks)
             return Broker(options, now=now, seed=seed, disk=disk, **self._dependencies)
         assert options.announcement is not None, "a server always announces its address"
         urls = tuple(each.url.removeprefix("nats://") for each in sandbox.members)

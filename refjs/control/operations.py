@@ -177,7 +177,7 @@ _SERVERS: Final = (
                 make_integer_field_type(0, (1 << 53) - 1),
                 "the seed of the servers' random choices (default: random)",
             ),
-            Field("sync_always", FLAG, "fsync every write before acknowledging it", default=False),
+            Field("sync_always", FLAG, "set `sync_interval: always`, which overrides `synced-acks`", default=False),
             Field("config", CONFIG, "accounts, users and limits, in the format of a configuration file"),
             Field(
                 "profile",

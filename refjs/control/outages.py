@@ -84,7 +84,8 @@ def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, d
     for member in members:
         member.kill()
         member.disk.discard_unsynced()
-    if len(members) > 1 and not members[0].broker.options.sync_always:
+    js, is_standalone = members[0].server.options.js, len(sandbox.members) == 1
+    if not js.sync_always and (not js.defers_fsync if is_standalone else len(members) > 1):
         sandbox.used_guarantees |= {Guarantee.SYNCED_ACKS} - {*sandbox.without}
     sandbox.recorder.record_power_failure([each.name for each in members])
     return _begin_outage(sandbox, Outage("power_failure", members, sandbox.restart_member_unless_killed), duration)

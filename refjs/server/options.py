@@ -322,6 +322,9 @@ class JetStreamConfig:
     strict: bool = True
     sync_interval: Nanos = 2 * MINUTE
     sync_always: bool = False
+    """Whether the configuration says ``sync_interval: always``."""
+    defers_fsync: bool = False
+    """Whether the configuration gives a duration as ``sync_interval``, so that acks do not wait for an fsync."""
     cipher: str = "chacha"
     """The cipher for stored data, which is used only if ``key`` is set (CFG-JS-005)."""
     key: str = field(default="", repr=False)

@@ -516,7 +516,7 @@ class Server:
             websocket_ping_interval=self.options.websocket.ping_interval if self.options.websocket is not None else 0,
             ping_max=limits.ping_max,
             sync_interval=self.options.js.sync_interval,
-            sync_always=self.options.js.sync_always,
+            sync_always=not self.options.js.defers_fsync,
             profile=self._emulated_release_profile(),
             bounds=self._capacity.jetstream_bounds(self.options.js),
             headers=not self.options.no_header_support,

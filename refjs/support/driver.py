@@ -119,6 +119,9 @@ class Driver(Generic[B, C]):
     def _step_broker(self, event: Event) -> list[Effect]:
         return self.broker.step(event, self.now)
 
+    def _sync_disk(self, ticket: int) -> Event:
+        return DiskSynced(ticket)
+
     def _deliver_to_client(self, client: C, data: bytes) -> None:
         raise NotImplementedError
 
@@ -138,7 +141,7 @@ class Driver(Generic[B, C]):
                     self._disconnect_client(self.clients[effect.conn], effect.reason)
                 return self._drop_connection(effect.conn)
             case SyncDisk():
-                return [DiskSynced(effect.ticket)]
+                return [self._sync_disk(effect.ticket)]
             case LogLine():
                 self.log.append(effect)
             case Reload():

@@ -12,9 +12,10 @@ from typing import Final, final
 from refjs.core.account.crypto import Crypto
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.broker.broker import Broker
+from refjs.core.engine.events import DiskFailed, DiskSynced, Event
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.cipher import Keyring
-from refjs.core.storage.disk import Disk
+from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import ConnId, Nanos
 from refjs.support.driver import EPOCH, Driver
@@ -80,6 +81,7 @@ class VirtualServer(Driver[Broker, VirtualClient]):
     ) -> None:
         options, disk = BrokerOptions() if options is None else options, MemoryDisk() if disk is None else disk
         self._new_broker = partial(Broker, options, disk=disk, keys=keys, crypto=crypto, outside=outside)
+        self._disk = disk
         self._seed = seed
         super().__init__(self._new_broker(now=now, seed=seed), now)
 
@@ -102,6 +104,13 @@ class VirtualServer(Driver[Broker, VirtualClient]):
             client.end("Server Shutdown")
         self._seed += 1
         self.replace_broker(self._new_broker(now=self.now, seed=self._seed))
+
+    def _sync_disk(self, ticket: int) -> Event:
+        try:
+            self._disk.sync_now()
+        except DiskError as error:
+            return DiskFailed(str(error))
+        return DiskSynced(ticket)
 
     def _deliver_to_client(self, client: VirtualClient, data: bytes) -> None:
         client.deliver(data)

@@ -1,4 +1,4 @@
-"""A deployment of one standalone server, which by default runs with ``sync_interval: always``.
+"""A deployment of one standalone server, which has the default settings unless the plan sets a ``sync_interval``.
 
 Every acknowledged write must survive a power failure at any point, even in the middle of a disk write (see
 docs/run-the-server/durability.md).
@@ -24,6 +24,7 @@ from refjs.core.engine.events import (
     Send,
     SyncDisk,
 )
+from refjs.core.engine.fsync_gate import FsyncGate
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.types.config import StorageKind
@@ -65,6 +66,8 @@ class _Machine(Machine[Event]):
     ) -> None:
         self._auditor = auditor
         self._lagged = 0
+        self._settled = 0
+        """The number of durable writes when the streams were last inspected."""
         self._steps = 0
         """The number of steps since the server started."""
         self._last_promises: dict[str, Promises] = {}
@@ -96,7 +99,7 @@ class _Machine(Machine[Event]):
         assert self.broker is not None
         disk = self._server.disk
         try:
-            settled, effects = disk.durable_writes, self.broker.step(event, now)
+            effects = self.broker.step(event, now)
         except LostBodyError:  # restart if both copies of an index page are corrupt (decision 0020)
             if disk.is_healthy:
                 raise
@@ -104,7 +107,7 @@ class _Machine(Machine[Event]):
             return
         self._steps += 1
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
-            self._check_durable_before_reply(effects, settled)
+            self._check_durable_before_reply(effects, self.broker.engine.router.fsyncs)
         for host in self.stream_hosts() if self._incremental and disk.is_healthy else []:
             self._auditor.check_invariants_if_due(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
@@ -118,17 +121,17 @@ class _Machine(Machine[Event]):
             for host in self._file_stream_hosts():
                 self._auditor.check_standalone_recovery(self._store, host)
 
-    def _check_durable_before_reply(self, effects: list[Effect], settled: int) -> None:
-        """Check that stream changes are durable if the server responds to clients while writes are unsynced.
+    def _check_durable_before_reply(self, effects: list[Effect], fsyncs: FsyncGate) -> None:
+        """Check that stream changes are durable if the server responds to clients and awaits no fsync.
 
-        ``settled`` is the number of durable writes before the step. The durability check is expensive, and every
-        message delivery makes some writes durable. A step that made writes durable is therefore checked only
-        occasionally.
+        The check is expensive, and the deliveries that follow an fsync leave some writes unsynced. The first step after
+        an fsync is therefore checked only occasionally.
         """
         disk = self._server.disk
         lags = disk.durable_writes < disk.written
-        if lags and not any(isinstance(each, Send) for each in effects):
+        if fsyncs.needed > fsyncs.synced or (lags and not any(isinstance(each, Send) for each in effects)):
             return
+        settled, self._settled = self._settled, disk.durable_writes
         for host in self._file_stream_hosts():
             group, promises = host.assignment.group, required_durable_state(host.replica)
             if promises != self._last_promises.get(group):

@@ -43,11 +43,11 @@
   sound: self._disk.sync_now()
   faulty: pass
 - name: only the last stream of a turn decides the fsync
-  story: With sync_interval always, a standalone server skips the fsync if the last stream that it flushed only recorded deliveries.
+  story: A standalone server skips the fsync if the last stream that it flushed only recorded deliveries.
   module: refjs.core.engine.logs
   function: LocalLogs.flush
-  sound: promised = log.has_promised or promised
-  faulty: promised = log.has_promised
+  sound: if log.has_promised and gate
+  faulty: if log is touched[-1] and log.has_promised and gate
 - name: a torn tail stays in the write-ahead log
   story: Recovery ignores a torn record without truncating it, so later records are appended after the torn bytes.
   module: refjs.core.storage.write_ahead_log

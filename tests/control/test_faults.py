@@ -191,14 +191,20 @@ async def test_fault_without_a_pub_ack_stores_the_message_by_its_action(
 
 
 @pytest.mark.parametrize(
-    ("fault", "sync_always", "kept"), [("kill", False, 2), ("power_failure", False, 1), ("power_failure", True, 2)]
+    ("fault", "settings", "kept"),
+    [
+        ("kill", {"without": ["synced-acks"]}, 2),
+        ("power_failure", {}, 2),
+        ("power_failure", {"without": ["synced-acks"]}, 1),
+        ("power_failure", {"without": ["synced-acks"], "sync_always": True}, 2),
+    ],
 )
 @coroutine
 async def test_only_a_power_failure_loses_unsynced_data(
-    refjs_hub: Control, fault: str, *, sync_always: bool, kept: int
+    refjs_hub: Control, fault: str, settings: dict[str, Any], kept: int
 ) -> None:
-    """A power failure loses the messages since the last fsync, which follows the test clock."""
-    async with await refjs_hub.aio.create(frozen=True, sync_always=sync_always) as server:
+    """Without ``synced-acks``, a power failure loses the messages since the last fsync on the test clock."""
+    async with await refjs_hub.aio.create(frozen=True, **settings) as server:
         shop = await Shop.open(server)
         await shop.order()
         await server.advance("2m")

@@ -75,6 +75,8 @@ if TYPE_CHECKING:
     from refjs.core.jetstream.api.jetstream import JetStream
 
 _MEASURE_INTERVAL: Final = 100 * MILLISECOND
+_HELD_BYTES_MAX: Final = 32 << 20
+"""The size of the messages that may wait for a background fsync. Beyond it, the whole server waits for the disk."""
 
 
 @final
@@ -102,6 +104,7 @@ class Broker:
         options = replace(options)  # Copy the options so that reloads do not modify the caller's object.
         self.options = options
         rng = Rng(seed)
+        self._has_disk = logs is not None or _needs_fsync(disk)
         if logs is None:
             logs = _open_standalone_logs(options, disk, keys)
         logs.replaces_unreadable_metadata = options.replaces_unreadable_metadata
@@ -120,6 +123,7 @@ class Broker:
         outside = outside if outside is not None else ExternalServices()
         self.engine.zones = outside.zones
         self.accounts = self.engine.accounts
+        self._fsyncs = self.engine.router.fsyncs
         self.sharing = Sharing(self.engine)
         self.jetstream = self._new_jetstream() if options.jetstream else None
         self.identities = Identities(self.engine, outside, self.jetstream)
@@ -144,7 +148,6 @@ class Broker:
             ClaimRequests(self.engine, info, self.identities.claimed, self.identities.lookups)
         self._sync_timer = Timer(self._on_fsync_timer)
         self._measure_at: Nanos = 0
-        self._sync_ticket = 0
         self._awaited_ticket = 0
         """The ID of the fsync request that must complete before the logs can reclaim disk space.
 
@@ -212,6 +215,7 @@ class Broker:
         elif isinstance(event, DiskSynced):
             if event.ticket == self._awaited_ticket:  # Resume the work that was waiting for this fsync.
                 self.engine.logs.synced()
+            self.engine.router.deliver_synced_messages(event.ticket)
         # A deadline event needs no handler, since ``run_until_idle`` fires all due timers.
         elif not isinstance(event, DeadlineReached):
             self._dispatch_infrequent_event(event)
@@ -338,10 +342,10 @@ class Broker:
         """Enable or disable JetStream at run time, leaving the stored data untouched (CFG-RLD-007)."""
         if self.jetstream is not None:
             self.accounts.remove_watcher(self.jetstream)
-            self._write_jetstream_changes()
+            self._sync_and_release_messages()
             self.jetstream = None
         options = self.options
-        options.jetstream = event.disk is not None
+        options.jetstream, self._has_disk = event.disk is not None, _needs_fsync(event.disk)
         self.engine.logs = _open_standalone_logs(options, event.disk, event.keys)
         if options.jetstream:
             self.jetstream = self._new_jetstream()
@@ -358,6 +362,7 @@ class Broker:
                 self.events.publish_shutdown_or_lameduck("SHUTDOWN")
                 if self.jetstream is not None:
                     self.jetstream.notify_pulls_of_shutdown()
+                    self._sync_and_release_messages()
                     try:
                         self.engine.logs.prepare_restart()
                     except DiskError as error:
@@ -381,6 +386,9 @@ class Broker:
                 engine.timers.fire_due(engine.now)
             except UnreadableMessage as error:  # The remaining timers fire in the next turn, which is due at once.
                 self._handle_disk_error(error)
+            self._run_pending_work()
+        if self._fsyncs.held_bytes > _HELD_BYTES_MAX:
+            self._sync_and_release_messages()
             self._run_pending_work()
 
     def _run_pending_work(self) -> None:
@@ -409,7 +417,9 @@ class Broker:
         self.engine.logs.disk.accepted = 0
         if self.engine.logs.gathers and self.engine.logs.take_fsync_request():
             self._request_fsync()
-            self._awaited_ticket = self._sync_ticket
+            self._awaited_ticket = self._fsyncs.requested
+        elif self._fsyncs.needed > self._fsyncs.requested == self._fsyncs.synced:  # One fsync runs at a time.
+            self._request_fsync()
         effects, self._effects = self._effects, []
         lines = self.engine.logs.take_lines()
         if lines:
@@ -425,7 +435,7 @@ class Broker:
             effects += self.engine.checks
             self.engine.checks = []
         if self.engine.backlog.is_used:
-            self.engine.backlog.renew_budget_at_turn_end(self.engine.now)
+            self.engine.backlog.renew_budget_at_turn_end(self.engine.now, awaits_fsync=self._fsyncs.has_held())
         return effects
 
     def _flush_and_close_connections(self, effects: list[Effect]) -> None:
@@ -473,15 +483,24 @@ class Broker:
         return self.engine.timers.next_deadline()
 
     def _on_fsync_timer(self, now: Nanos) -> None:
-        """Request a periodic fsync. Publish acknowledgements do not wait for this fsync (STR-SEQ-004)."""
+        """Request a periodic fsync, for the changes that no reply has waited for (STR-SEQ-004)."""
         if self.jetstream is not None and self.jetstream.fault:
             return  # The disk has failed.
         self._request_fsync()
         self.engine.timers.set(self._sync_timer, now + self.options.sync_interval)
 
     def _request_fsync(self) -> None:
-        self._sync_ticket += 1
-        self._effects.append(SyncDisk(self._sync_ticket))
+        self._effects.append(SyncDisk(self._fsyncs.issue_ticket()))
+
+    def _sync_and_release_messages(self) -> None:
+        """Fsync within this turn, and deliver the messages that have waited for an fsync."""
+        self._write_jetstream_changes()
+        if self._fsyncs.needed > self._fsyncs.synced:
+            try:
+                self.engine.logs.disk.sync_now()
+            except DiskError as error:
+                self._disable_jetstream_on_error(error)
+        self.engine.router.deliver_synced_messages(self._fsyncs.issue_ticket())
 
     def _write_jetstream_changes(self) -> None:
         """Write all pending JetStream changes to disk.
@@ -492,7 +511,7 @@ class Broker:
         logs = self.engine.logs
         try:
             if logs.gathers:
-                logs.flush()
+                logs.flush(self._fsyncs if self.options.sync_always and self._has_disk else None)
             while logs.failed_reads and self.jetstream is not None:
                 group, reason = logs.failed_reads.pop()
                 self.jetstream.read_retries.close_stream(group, reason)
@@ -549,12 +568,16 @@ class Broker:
             self.jetstream.check_invariants()
 
 
+def _needs_fsync(disk: Disk | None) -> bool:
+    """Return whether an fsync of ``disk`` can make a difference."""
+    return disk is not None and not isinstance(disk, MemoryDisk)
+
+
 def _open_standalone_logs(options: BrokerOptions, disk: Disk | None, keys: Keyring | None) -> LocalLogs:
     """Return the logs for a standalone server."""
     return LocalLogs(
         disk if disk is not None else MemoryDisk(),
         options.server_name,
         keys if keys is not None else NoKeys(),
-        sync_always=options.sync_always,
         accounts=[account.name for account in options.security.accounts],
     )

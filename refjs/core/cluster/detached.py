@@ -61,7 +61,7 @@ class DetachedLogs(LocalLogs):
 
     def __init__(self, options: BrokerOptions, disk: Disk, keys: Keyring, rng: Rng, now: Nanos) -> None:
         accounts = [account.name for account in options.security.accounts]
-        super().__init__(disk, options.server_name, keys, sync_always=options.sync_always, accounts=accounts)
+        super().__init__(disk, options.server_name, keys, accounts=accounts)
         me = ServerId(options.server_name)
         self.member = ClusterOptions(me, [me], joins=True)
         self.cluster = ClusterLogs(

@@ -127,12 +127,16 @@ class Backlog:
             return True
         return False
 
-    def renew_budget_at_turn_end(self, now: Nanos) -> None:
-        """Renew the budget, and schedule the work that is waiting."""
+    def renew_budget_at_turn_end(self, now: Nanos, *, awaits_fsync: bool = False) -> None:
+        """Schedule the work that is waiting, and renew the budget unless an fsync has only interrupted the chains."""
         is_waiting = self._is_postponed or bool(self._queue)
         if is_waiting and self._turn_ended.deadline is None and self._pause_ended.deadline is None:
             self._busy_since = now
             self._timers.set(self._turn_ended, now + 1)
+        if not awaits_fsync:
+            self._renew_budget()
+
+    def _renew_budget(self) -> None:
         self._left, self._rounds = _BUDGET, 0
         self.is_used = self.is_spent = self._round_has_hop = False
 
@@ -146,5 +150,6 @@ class Backlog:
         self._timers.set(self._pause_ended, now + min(max(pause, _PAUSE_MIN), _PAUSE_MAX))
 
     def _end_pause(self, _now: Nanos) -> None:
+        self._renew_budget()
         self.is_used, self._is_postponed = True, False
         self._resume()

@@ -13,6 +13,7 @@ from collections.abc import Container, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from refjs.core.engine.fsync_gate import NO_STREAM, FsyncGate
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
@@ -147,10 +148,10 @@ class Logs(ABC):
     def take_lines(self) -> list[LogLine]:
         """Return and clear the queued lines for the server log."""
 
-    def flush(self) -> None:  # noqa: B027 - most logs write immediately
+    def flush(self, gate: FsyncGate | None = None) -> None:  # noqa: B027 - most logs write immediately
         """Write the buffered log entries to disk, which must happen before clients receive responses.
 
-        Raise ``DiskError`` if the write fails.
+        Tell ``gate`` about the changes that must also be fsynced first. Raise ``DiskError`` if the write fails.
         """
 
     def take_fsync_request(self) -> bool:
@@ -186,17 +187,11 @@ def stream_open_error_text(error: Exception) -> str:
 
 
 class LocalLogs(Logs):
-    """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
-
-    If ``sync_always`` is set, ``flush`` fsyncs all data that is about to be acknowledged. A single fsync covers the
-    pending writes of all streams (CFG-JS-002).
-    """
+    """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory."""
 
     gathers = True
 
-    def __init__(
-        self, disk: Disk, server_name: str, keys: Keyring, *, sync_always: bool = False, accounts: Sequence[str] = ()
-    ) -> None:
+    def __init__(self, disk: Disk, server_name: str, keys: Keyring, *, accounts: Sequence[str] = ()) -> None:
         """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
         self._accounts = accounts
         self.disk = as_headroom_disk(disk)
@@ -207,12 +202,11 @@ class LocalLogs(Logs):
         """The groups that the metadata log creates and later deletes, if the disk was low on space at startup."""
         self._keys = keys
         self._server_name = server_name
-        self._sync_always = sync_always
         self._lines: list[LogLine] = []
         self._streams: dict[str, StreamLog] = {}
         self._touched: list[StreamLog] = []
         self._has_dropped = False
-        """Whether a stream was deleted and the deletion is not yet durable."""
+        """Whether a stream was deleted since the last flush."""
         self._rolled: list[StreamLog] = []
         self._cleaning: list[tuple[StreamLog, list[int]]] = []
         """The logs that are waiting for an fsync, each with the files that can be deleted after the fsync."""
@@ -339,7 +333,7 @@ class LocalLogs(Logs):
             log.end()
         with suppress(Unreadable):  # The files of a directory that cannot be listed stay on the disk.
             StreamFiles(self.disk, self._keys, assignment).remove()
-        self._has_dropped = self._sync_always
+        self._has_dropped = True
 
     def close_group(self, assignment: AssignStream) -> None:
         log = self._streams.pop(assignment.group)
@@ -353,7 +347,7 @@ class LocalLogs(Logs):
         log.end()
         self.failed_reads += [(group, str(error)) for group, each in self._streams.items() if each is log]
 
-    def flush(self) -> None:
+    def flush(self, gate: FsyncGate | None = None) -> None:
         if self._alarms != self.disk.alarms:  # Idle streams must free their unused space too.
             self._alarms = self.disk.alarms
             for log in self._streams.values():
@@ -362,16 +356,17 @@ class LocalLogs(Logs):
             return
         touched = self._touched.copy()
         self._touched.clear()
-        promised, self._has_dropped = self._has_dropped, False
+        if self._has_dropped and gate is not None:
+            gate.require_fsync(NO_STREAM)
+        self._has_dropped = False
         for log in touched:
-            promised = log.has_promised or promised
+            if log.has_promised and gate is not None:
+                gate.require_fsync(log.replica.stream.config.name if log.has_changed_messages else NO_STREAM)
             try:
                 if log.flush():
                     self._rolled.append(log)
             except Unreadable as error:
                 self._end_after_read_error(log, error)
-        if promised and self._sync_always:
-            self.disk.sync_now()
 
     def take_fsync_request(self) -> bool:
         if not self._rolled or self._cleaning:

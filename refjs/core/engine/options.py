@@ -52,8 +52,8 @@ class BrokerOptions:
     """The ping interval for WebSocket clients, or 0 to use ``ping_interval`` (CFG-WS-001)."""
     ping_max: int = 2
     sync_interval: Nanos = 2 * MINUTE
-    sync_always: bool = False
-    """Whether the server fsyncs data before acknowledging it (CFG-JS-002)."""
+    sync_always: bool = True
+    """Whether a standalone server reports a change only after an fsync, and not just every ``sync_interval``."""
     timed_checkpoints: bool = True
     """Whether streams write checkpoints after a change and when idle. Their timers change nothing for clients."""
     replaces_unreadable_metadata: bool = False

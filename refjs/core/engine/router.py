@@ -18,7 +18,7 @@ and before the server sends any queued message. Clients therefore cannot observe
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.closed_counts import Tally
@@ -27,6 +27,7 @@ from refjs.core.account.subscription import AccountLink, Subscription
 from refjs.core.engine.backlog import SHORT_CHAIN, Backlog
 from refjs.core.engine.connection import Connection, LeafOrigin
 from refjs.core.engine.decider import ANY_LEADER, Decider, decider_from_queue_groups
+from refjs.core.engine.fsync_gate import ANY_STREAM, NO_STREAM, FsyncGate, Post
 from refjs.core.engine.message_trace import (
     LEAF,
     NOT_FOLLOWED,
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
     from refjs.core.engine.observer import Observer
     from refjs.core.engine.request_info import RequestInfo
 
-_Post: TypeAlias = "tuple[Account, Message | list[Message]]"
 _API: Final = b"$JS.API."
 
 
@@ -292,8 +292,9 @@ class Router:
         self.route_traffic: dict[str, Tally] = {}
         """The messages that were sent to and received from other servers, by account (EVT-MON-012)."""
         self._rng = rng
-        self.posts: list[_Post] = []
+        self.posts: list[Post] = []
         """The messages that the next call to ``deliver_server_messages`` will publish."""
+        self.fsyncs = FsyncGate()
         self._write_logs = write_logs
         self._backlog = backlog
         self._depth = 0
@@ -324,21 +325,26 @@ class Router:
 
     def post(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
         """Queue a message from the server itself, to be published on ``target`` after the current operation."""
-        self.posts.append((account, Message(target, reply, header_size, body)))
+        self.posts.append((account, Message(target, reply, header_size, body), ANY_STREAM))
 
-    def queue_server_message(self, account: Account, message: Message) -> None:
-        """Queue ``message`` from the server itself, to be published after the current operation."""
-        self.posts.append((account, message))
+    def post_unheld(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
+        """Queue a message that confirms nothing about JetStream, and therefore waits for no fsync."""
+        self.posts.append((account, Message(target, reply, header_size, body), NO_STREAM))
 
-    def queue_run(self, account: Account, messages: list[Message]) -> None:
+    def queue_server_message(self, account: Account, message: Message, stream: str = ANY_STREAM) -> None:
+        """Queue ``message`` like ``post``. ``stream`` names the only stream whose messages it depends on."""
+        self.posts.append((account, message, stream))
+
+    def queue_run(self, account: Account, messages: list[Message], stream: str = ANY_STREAM) -> None:
         """Queue a consumer's deliveries, which all have the same target and a reply subject."""
         if messages:
-            self.posts.append((account, messages if len(messages) > 1 else messages[0]))
+            self.posts.append((account, messages if len(messages) > 1 else messages[0], stream))
 
     def deliver_server_messages(self) -> None:
         """Deliver all messages that the server has queued, including messages that are queued during delivery.
 
         The JetStream logs are written before delivery, so a message never reports a change that has not been written.
+        A message that also needs an fsync waits for ``deliver_synced_messages``.
         """
         if self.deferred is not None:
             self.propose_deferred()
@@ -349,7 +355,9 @@ class Router:
             self._write_logs()
             self._depth += 1
             posts, self.posts = self.posts, []
-            for account, message in posts:
+            if self.fsyncs.needed > self.fsyncs.synced:
+                posts = self.fsyncs.hold_unsynced(posts, self._depth)
+            for account, message, _ in posts:
                 if isinstance(message, Message):
                     self.publish(account, message)
                 else:
@@ -357,6 +365,19 @@ class Router:
             if self.deferred is not None:
                 self.propose_deferred()
         self._depth = before
+
+    def deliver_synced_messages(self, ticket: int) -> None:
+        """Deliver the messages that have waited for the fsync ``ticket``, and then the messages that they cause."""
+        deepest = 0
+        for depth, (account, message, _) in self.fsyncs.release_synced(ticket):
+            self._depth, deepest = depth, max(depth, deepest)
+            if isinstance(message, Message):
+                self.publish(account, message)
+            else:
+                self._publish_run(account, message)
+        self._depth = deepest  # A loop of messages must not get a new budget from each fsync.
+        self.deliver_server_messages()
+        self._depth = 0
 
     def deliver_backlog(self) -> None:
         """Deliver as many of the delayed messages, and of the messages that they cause, as the turn's budget allows."""
@@ -379,13 +400,14 @@ class Router:
     def discard_server_messages(self) -> None:
         """Discard all messages that the server has queued, without delivering them."""
         self.posts.clear()
+        self.fsyncs.discard_held()
 
     def discard_api_responses(self, account: Account, kind: bytes) -> None:
         """Discard the queued JetStream API responses of the type ``kind`` in ``account``."""
         start = b'{"type":"io.nats.jetstream.api.v1.%b"' % kind
         self.posts = [
-            (owner, post)
-            for owner, post in self.posts
+            (owner, post, stream)
+            for owner, post, stream in self.posts
             if owner is not account or not (isinstance(post, Message) and post.body.startswith(start))
         ]
 

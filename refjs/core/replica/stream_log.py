@@ -36,7 +36,7 @@ from refjs.core.storage.store_format import is_migrated_from_format_5
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import Expire, Fire, MessageLost, Publish, Purge
-from refjs.core.types.config import Compression, StreamConfig
+from refjs.core.types.config import Compression, PersistMode, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.profile import Profile
@@ -99,8 +99,10 @@ class StreamLog(Log[GroupEntry]):
         self.has_promised = False
         """Whether the log holds an unflushed entry for which a client will receive a confirmation.
 
-        Entries that only record deliveries to a consumer do not set this flag.
+        Deliveries do not set this flag, and neither do publishes to a stream with ``persist_mode: async``.
         """
+        self.has_changed_messages = False
+        """Whether one of these entries concerns more than the state of a consumer."""
         self._erased: list[StoredMessage] = []
         """The messages that must be overwritten before any response is sent."""
         self._checkpoint_size = 0
@@ -233,8 +235,12 @@ class StreamLog(Log[GroupEntry]):
         else:
             set_entry_location(entry, segments.append(index, mark + self._codec.encode(entry)))
         self._committed.append((index, entry))
-        if not self.has_promised and not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver)):
-            self.has_promised = True
+        if isinstance(entry, ForConsumer):
+            self.has_promised = self.has_promised or not isinstance(entry.entry, Deliver)
+        elif self.replica.stream.config.persist_mode is not PersistMode.ASYNC or not isinstance(
+            entry, (Publish, Publishes)
+        ):
+            self.has_promised = self.has_changed_messages = True
         if not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
@@ -271,7 +277,7 @@ class StreamLog(Log[GroupEntry]):
 
     def flush(self) -> bool:
         """Write the proposed entries, and return whether an fsync is needed before old segments can be deleted."""
-        self._is_touched = self.has_promised = False
+        self._is_touched = self.has_promised = self.has_changed_messages = False
         if self._ended:
             return False
         self._append_last_seq_if_needed()

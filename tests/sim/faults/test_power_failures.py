@@ -37,11 +37,11 @@ class PowerFailure(Exception):  # noqa: N818 - the name says what happened
 class Life:
     """One server that goes through several power failures, and everything that it has acknowledged."""
 
-    def __init__(self, seed: int, *, sync_always: bool) -> None:
+    def __init__(self, seed: int, options: BrokerOptions) -> None:
         self.rng = Rng(seed)
         self.platter = SimDisk(World(seed), self.rng.split())
         self.disk = FailingDisk(self.platter, PowerFailure())
-        self.options = BrokerOptions(sync_always=sync_always)
+        self.options = options
         self.acknowledged: dict[int, bytes] = {}
         self.erased: set[int] = set()
         self.sent = 0
@@ -104,24 +104,24 @@ class Life:
             assert seq in self.erased or found == body, f"message {seq} was acknowledged and is {found!r}"
 
 
-def live(seeds: int, *, sync_always: bool) -> None:
+def live(seeds: int, options: BrokerOptions) -> None:
     """Run one server for each seed, each with a few power failures."""
     for seed in range(seeds):
-        Life(seed, sync_always=sync_always).run(4)
+        Life(seed, options).run(4)
 
 
 @pytest.mark.req("CFG-JS-002", "STR-SEQ-004")
 @pytest.mark.parametrize("seeds", [25, pytest.param(500, marks=pytest.mark.slow)])
 @pytest.mark.long
-def test_acked_messages_survive_power_failures_with_sync_always(seeds: int) -> None:
-    """With ``sync_interval: always``, a power failure at any write, torn or not, loses no acknowledged message."""
-    live(seeds, sync_always=True)
+def test_acked_messages_survive_power_failures_by_default(seeds: int) -> None:
+    """With the default options, a power failure at any write, torn or not, loses no acknowledged message."""
+    live(seeds, BrokerOptions())
 
 
-def test_default_sync_interval_loses_acked_messages_on_power_failure() -> None:
-    """The same runs lose messages under the default policy, which shows that the check can fail."""
+def test_periodic_fsync_loses_acked_messages_on_power_failure() -> None:
+    """The same runs lose messages with nats-server's default, which shows that the check can fail."""
     with pytest.raises(AssertionError, match="was acknowledged and is"):
-        live(60, sync_always=False)
+        live(60, BrokerOptions(sync_always=False))
 
 
 @pytest.mark.req("CFG-JS-002", "STR-SEQ-001", "STR-DUP-001", "CON-ACK-002", "CLU-PUB-001", "CLU-REC-001")

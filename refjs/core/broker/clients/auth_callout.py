@@ -92,7 +92,7 @@ class Callout(Worker):
         if callout_authority.xkey:
             body = self._identity.encrypt_for_xkey(body, callout_authority.xkey)
             header = build(b"", [(_XKEY, self._identity.xkey.encode())])
-        self._engine.router.post(callout_authority.account, SUBJECT, reply, len(header), header + body)
+        self._engine.router.post_unheld(callout_authority.account, SUBJECT, reply, len(header), header + body)
         return Undecided()
 
     def _subscribe_to_responses(self, account: Account) -> None:

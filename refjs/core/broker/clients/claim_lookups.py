@@ -131,7 +131,7 @@ class ClaimLookups(Worker):
         responders = [each for each in self._find_lookup_responders(name) if each.subject == LOOKUP]
         # One subscription of a leaf node can stand for any number of servers.
         self._lookups[name].unanswered += len(responders) if all(each.peer for each in responders) else 0
-        self._engine.router.post(self._system, _build_lookup_subject(name), self._inbox + name.encode(), 0, b"")
+        self._engine.router.post_unheld(self._system, _build_lookup_subject(name), self._inbox + name.encode(), 0, b"")
 
     def _on_lookup_timeout(self, name: str) -> None:
         self._engine.log_rate_limited(Level.WARN, "Account fetch failed: fetching jwt timed out")
@@ -177,7 +177,7 @@ class ClaimLookups(Worker):
             self._send_jwt_pack_request()
 
     def _send_jwt_pack_request(self) -> None:
-        self._engine.router.post(self._system, PACK, self._inbox + _PACKED, 0, hash_stored_jwts(self._store))
+        self._engine.router.post_unheld(self._system, PACK, self._inbox + _PACKED, 0, hash_stored_jwts(self._store))
 
 
 def hash_stored_jwts(store: ClaimStore) -> bytes:

@@ -88,7 +88,7 @@ class LatencyProbe:
         members.number("service", service)
         members.number("system", 0)
         members.number("total", total)
-        self._engine.router.post(self._exporter, self._subject, b"", 0, members.to_json().encode())
+        self._engine.router.post_unheld(self._exporter, self._subject, b"", 0, members.to_json().encode())
 
 
 def is_latency_metric(payload: bytes) -> bool:

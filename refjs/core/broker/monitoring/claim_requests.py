@@ -213,4 +213,4 @@ class ClaimRequests:
 
     def _post_reply(self, reply: Subject, text: str) -> None:
         if reply:
-            self._engine.router.post(self._engine.accounts.system, reply, b"", 0, text.encode())
+            self._engine.router.post_unheld(self._engine.accounts.system, reply, b"", 0, text.encode())

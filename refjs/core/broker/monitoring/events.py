@@ -154,10 +154,10 @@ class SystemEvents:
         """Build and publish a connection event, but only if the event's subject has a subscriber (EVT-GEN-002)."""
         target = self._system if account is None else account
         if target.has_interest(subject.encode()):
-            self._engine.router.post(target, subject.encode(), b"", 0, event(connection).to_json().encode())
+            self._engine.router.post_unheld(target, subject.encode(), b"", 0, event(connection).to_json().encode())
 
     def _publish_in_system_account(self, subject: bytes, text: str) -> None:
-        self._engine.router.post(self._system, subject, b"", 0, text.encode())
+        self._engine.router.post_unheld(self._system, subject, b"", 0, text.encode())
 
 
 def next_statsz_time(started: Nanos, now: Nanos) -> Nanos:

@@ -213,7 +213,7 @@ class SystemRequests(AccountWatcher):
 
     def _post_reply(self, account: Account, reply: Subject, text: str) -> None:
         if reply:
-            self._engine.router.post(account, reply, b"", 0, text.encode())
+            self._engine.router.post_unheld(account, reply, b"", 0, text.encode())
 
     def respond_to_reload(self, ticket: int, error: str) -> None:
         """Respond to a reload request. ``error`` is empty if the reload succeeded."""

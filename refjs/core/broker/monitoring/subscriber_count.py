@@ -46,7 +46,7 @@ class SubscriberCount:
             members = [m for group in route.groups for m in group] if len(words) > 1 else route.plain
             count = sum([m.client is not None and m.queue == b"".join(words[1:]) for m in members])
         if request.reply:
-            self._engine.router.post(self._system, request.reply, b"", 0, b"%d" % count)
+            self._engine.router.post_unheld(self._system, request.reply, b"", 0, b"%d" % count)
         return True
 
 
@@ -68,7 +68,7 @@ class _Sum:
         system = self._engine.accounts.system
         system.subscribe(self._inbox)
         self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
-        self._engine.router.post(system, _OF_ONE_SERVER, self._inbox.subject, 0, body)
+        self._engine.router.post_unheld(system, _OF_ONE_SERVER, self._inbox.subject, 0, body)
 
     def _add_count_and_reply_if_last(self, response: Message) -> bool:
         digits = response.payload()[:20]
@@ -82,4 +82,4 @@ class _Sum:
         system = self._engine.accounts.system
         self._engine.timers.cancel_and_release(self._timer)
         system.unsubscribe(self._inbox)
-        self._engine.router.post(system, self._reply, b"", 0, b"%d" % self._count)
+        self._engine.router.post_unheld(system, self._reply, b"", 0, b"%d" % self._count)

@@ -166,6 +166,7 @@ def jetstream_config_json(source: PageSource, store_dir: str) -> str:
     if enabled:
         members.add_string_if_set("store_dir", store_dir)
         members.add_int_if_nonzero("sync_interval", options.sync_interval)
+        members.add_bool_if_true("sync_always", value=options.sync_always)
         members.add_string_if_set("domain", options.domain)
         members.add_bool_if_true("compress_ok", value=facts.compress_ok and source.engine.cluster_view.is_standalone)
         members.add_bool_if_true("strict", value=options.profile.strict_json)

@@ -114,6 +114,7 @@ class PullRequests(DeliveryService):
     def __init__(self, engine: Engine, account: Account, stream: str, consumer: Consumer, changes: Changes) -> None:
         self._engine = engine
         self._account = account
+        self._stream = stream
         self._consumer = consumer
         self._changes = changes
         self._advisories = Advisories(engine, account, stream)
@@ -223,7 +224,7 @@ class PullRequests(DeliveryService):
             self._send_run(outgoing[start:] if start else outgoing)
 
     def _send_run(self, messages: list[Message]) -> None:
-        self._engine.router.queue_run(self._account, messages)
+        self._engine.router.queue_run(self._account, messages, self._stream)
         self._queue.postpone_heartbeats(messages[0].target, self._engine.now)
 
     def give_back(self, decision: Decision, position: int) -> None:
@@ -288,4 +289,4 @@ class PullRequests(DeliveryService):
             self._send_status(request.reply, headers.build(b"409 %b" % reason.encode(), []))
 
     def _send_status(self, reply: Subject, block: bytes) -> None:
-        self._engine.router.post(self._account, reply, b"", len(block), block)
+        self._engine.router.queue_server_message(self._account, Message(reply, b"", len(block), block), self._stream)

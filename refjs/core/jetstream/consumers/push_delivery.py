@@ -42,6 +42,7 @@ class PushDelivery(DeliveryService):
     def __init__(self, engine: Engine, account: Account, stream: str, consumer: Consumer, largest: int) -> None:
         self._engine = engine
         self._account = account
+        self._stream = stream
         self._consumer = consumer
         self._group = consumer.config.deliver_group.encode()
         """The queue group that must be subscribed to the deliver subject before messages are pushed.
@@ -180,10 +181,10 @@ class PushDelivery(DeliveryService):
             if config.ack_policy is AckPolicy.FLOW_CONTROL and has_slow_heartbeat:
                 self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
         if flow_control is None or flow_control.try_add_sent(total_delivered_size(stored)):
-            router.queue_run(self._account, outgoing)
+            router.queue_run(self._account, outgoing, self._stream)
         else:  # The request follows the message that makes it due.
             for at, message in enumerate(stored):
-                router.queue_server_message(self._account, outgoing[at])
+                router.queue_server_message(self._account, outgoing[at], self._stream)
                 if flow_control.add_sent_and_check_request_due(delivered_size(message)):
                     self._send_flow_control_request()
         self._request_ack_if_at_max_ack_pending()

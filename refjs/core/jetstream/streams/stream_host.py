@@ -781,7 +781,7 @@ class PubAcks:
         if isinstance(outcome, Stored):
             message = outcome.message
             total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
-            self._router.post(self._account, reply, b"", 0, b"%b%d%b}" % (self.prefix, message.seq, total))
+            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
         elif body := encode_unstored_ack(self._name, self.prefix, outcome):
             self.send_raw(reply, body)
 
@@ -791,4 +791,4 @@ class PubAcks:
 
     def send_raw(self, reply: Subject, body: bytes) -> None:
         """Send ``body`` to a publisher."""
-        self._router.post(self._account, reply, b"", 0, body)
+        self._router.queue_server_message(self._account, Message(reply, b"", 0, body), self._name)
