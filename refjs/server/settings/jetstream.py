@@ -67,8 +67,9 @@ def _parse_jetstream_block(block: Block) -> JetStreamBlock:
         domain=block.take_string("domain"),
         extension_hint=block.take_string("extension_hint"),
         strict=_parse_strict_json_setting(block),
-        sync_interval=interval,
+        sync_interval=interval or _SYNC_INTERVAL,
         sync_always=always,
+        defers_fsync=interval > 0,
         unique_tag=block.take_string("unique_tag").strip(),
         request_queue_limit=max(parse_size_or_count_field(block, "request_queue_limit"), 0),
         info_queue_limit=max(parse_size_or_count_field(block, "info_queue_limit"), 0),
@@ -168,12 +169,13 @@ def _parse_strict_json_setting(block: Block) -> bool:
 
 
 def _parse_sync_interval(block: Block) -> tuple[Nanos, bool]:
+    """Return the configured duration or 0, and whether the setting is ``always``."""
     names = ("sync", "sync_interval")
     value = block.peek_field(*names)
     if value is not None and isinstance(value.content, str) and value.content.lower() == "always":
         block.take_field(*names)
-        return _SYNC_INTERVAL, True
-    return block.take_positive_duration(*names, default=_SYNC_INTERVAL), False
+        return 0, True
+    return block.take_positive_duration(*names, default=0), False
 
 
 def _parse_limits(outer: Block, config: JetStreamConfig) -> JetStreamConfig:
