@@ -29,6 +29,9 @@ RUN chmod 755 /usr/local/bin/docker-entrypoint.sh \
 # A new named volume takes its mode from the image, so these are writable for any `user:`.
 RUN install -d -m 1777 /data /data/jetstream /datastore /jetstream /nats /store /tmp/nats /tmp/nats/jetstream \
     /var/lib/nats /var/log/nats /var/run/nats
+# Without -sd, the store stays in /tmp/nats, where volumes for the official image are mounted.
+ENV XDG_STATE_HOME=/opt/refjs/state
+RUN mkdir /opt/refjs/state && ln -s /tmp/nats /opt/refjs/state/refjs
 # There is no USER, as in the official image. The Helm chart sets no fsGroup, so only root can write to its volumes.
 EXPOSE 4222 8222 6222
 ENTRYPOINT ["docker-entrypoint.sh"]

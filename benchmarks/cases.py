@@ -22,6 +22,8 @@ from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 ROOT: Final = Path(__file__).resolve().parents[1]
 COMPILED: Final = ROOT / "build" / "compiled"
 INTERPRETED: Final = "refjs"
+PERIODIC_FSYNC: Final = "jetstream { sync_interval: 2m }"
+"""The default of nats-server. refjs would otherwise wait for an fsync before each acknowledgement."""
 _RUN_SECONDS: Final = 300
 _KIBIBYTE: Final = 1024
 _MEBIBYTE: Final = 1 << 20
@@ -214,7 +216,7 @@ def _filled(target: Target, *, quick: bool) -> _Filled:
     """Fill a store, once for each target, and end its server as a crash would."""
     count = BLOCK * (_MILLION // 10 if quick else _MILLION)
     home = TemporaryDirectory(prefix="refjs-bench-", ignore_cleanup_errors=True)
-    server = target.start("")
+    server = target.start(PERIODIC_FSYNC)
     server.store_dir = Path(home.name)
     with server:
         load("publish_to_file", server, BLOCK * 20)

@@ -22,7 +22,18 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks import distance, nats_bench
-from benchmarks.cases import CASES, COMPILED, ROOT, Case, MeasurementError, Row, Setting, Target, targets
+from benchmarks.cases import (
+    CASES,
+    COMPILED,
+    PERIODIC_FSYNC,
+    ROOT,
+    Case,
+    MeasurementError,
+    Row,
+    Setting,
+    Target,
+    targets,
+)
 from benchmarks.cost import Cost, costs
 from benchmarks.generated import put, put_headlines
 from benchmarks.inprocess import Figure, figures, with_compiled
@@ -156,7 +167,7 @@ def _measure(found: list[Target], cases: list[Case], console: Console, *, quick:
         servers: dict[str, ServerProcess] = {}
         for target in found:
             try:
-                servers[target.name] = stack.enter_context(target.start(""))
+                servers[target.name] = stack.enter_context(target.start(PERIODIC_FSYNC))
             except ServerNotReadyError as error:
                 for row in rows:
                     row.problems[target.name] = str(error).splitlines()[0]

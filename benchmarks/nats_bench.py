@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from benchmarks.cases import INTERPRETED, ROOT, Better, Case, MeasurementError, Setting, Target
+from benchmarks.cases import INTERPRETED, PERIODIC_FSYNC, ROOT, Better, Case, MeasurementError, Setting, Target
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import ServerProcess
 
@@ -117,7 +117,7 @@ def _jetstream(full: int, *runs: Sequence[str], replicas: int = 1, config: str =
 
     def measure(setting: Setting) -> float:
         count, target = _count(setting, full), setting.target
-        with target.start(config) if replicas == 1 else _leader(target, config) as server:
+        with target.start(config or PERIODIC_FSYNC) if replicas == 1 else _leader(target, config) as server:
             flags = ("--replicas", str(replicas))
             outputs = [_output(_bench(server, (*run, *flags) if "--create" in run else run, count)) for run in runs]
             return rate_in(outputs[-1])

@@ -21,7 +21,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks.cases import Target
+from benchmarks.cases import PERIODIC_FSYNC, Target
 from benchmarks.client import Client, ServerGoneError
 from refjs.testing.peer import ServerNotReadyError, ServerProcess
 
@@ -71,7 +71,7 @@ def measure_waits(found: list[Target], only: str, *, quick: bool) -> list[Row]:
         taken: dict[str, dict[str, Waits]] = {}
         for target in found if names else []:
             try:
-                with target.start("") as server:
+                with target.start(PERIODIC_FSYNC) as server:
                     taken[target.name] = waits(server, storage, _COUNT // 20 if quick else _COUNT, _SUBJECTS, only)
             except (ServerNotReadyError, ServerGoneError, OSError) as error:
                 print(f"{target.name}: {error}", file=sys.stderr)

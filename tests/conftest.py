@@ -13,6 +13,7 @@ import gc
 import os
 import shutil
 import sys
+import tempfile
 import warnings
 from collections.abc import Generator
 from pathlib import Path
@@ -74,8 +75,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--write-durations", action="store_true", help="update tests/durations.txt from this run")
 
 
-def pytest_configure() -> None:
+def _isolate_default_stores(config: pytest.Config) -> None:
+    """Keep a server without a store directory from using or moving the streams of whoever runs the tests."""
+    folder = Path(tempfile.mkdtemp(prefix="refjs-"))
+    folder.chmod(0o1777)  # Some tests start a server as another user.
+    config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
+    os.environ.update(TMPDIR=str(folder), XDG_STATE_HOME=str(folder / "state"))
+
+
+def pytest_configure(config: pytest.Config) -> None:
     """Check that the core is compiled if it should be, and collect garbage less often."""
+    _isolate_default_stores(config)
     if os.environ.get("REFJS_COMPILED") and not CORE_IS_COMPILED:
         pytest.exit("REFJS_COMPILED is set, but the core found first on sys.path is not compiled", returncode=2)
     gc.set_threshold(*_COLLECTIONS)

@@ -6,7 +6,6 @@ are defined in ``refjs.core.account.config``.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from dataclasses import field
 from enum import Enum, unique
@@ -19,6 +18,7 @@ from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND, Nanos
 from refjs.server.ports import ANY_HOST, DEFAULT_PORT
+from refjs.server.store.default_directory import find_default_store
 
 VERSION: Final = DEFAULT.release
 """The nats-server version that refjs emulates and reports to clients."""
@@ -447,5 +447,4 @@ class ServerOptions:
     @property
     def jetstream_dir(self) -> Path:
         """The directory in which JetStream stores its files (CFG-CLI-006)."""
-        base = Path(self.store_dir) if self.store_dir else Path(os.environ.get("TMPDIR") or "/tmp") / "nats"  # noqa: S108 - nats-server's default
-        return base / "jetstream"
+        return Path(self.store_dir) / "jetstream" if self.store_dir else find_default_store()

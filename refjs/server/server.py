@@ -373,8 +373,6 @@ class Server:
         from refjs.server.store.opening import open_store
 
         self._disk = open_store(self.options, self.log)
-        if not self.options.store_dir:
-            self.log.write(Level.WARN, "Temporary storage directory used, data could be lost on system reboot")
         self.log.write_info("---------------- JETSTREAM ----------------")
         for line in jetstream_startup_log_lines(self.options, self._capacity):
             self.log.write_info(line)

@@ -163,7 +163,8 @@ class ServerProcess(ABC):
         """Start the server process without waiting for it to be ready."""
         assert self._process is None, "the server is already running"
         self._log_path.write_bytes(b"")
-        environment = {**self.environment(), "TMPDIR": str(self.home)}  # The default store directory is below TMPDIR.
+        # These variables locate the default store directories of nats-server and refjs.
+        environment = {**self.environment(), "TMPDIR": str(self.home), "XDG_STATE_HOME": str(self.home)}
         command = [*self.program(), *self._command_line_flags()]
         self._process = supervisor.launch_process(command, self._log_path, cwd=self.home, env=environment)
         weakref.finalize(self, _kill_if_running, self._process)

@@ -26,8 +26,8 @@ _TOLD_BY_CHANCE: Final = frozenset(
         "num_subscriptions",
     )
 )
-_OF_A_BUILD: Final = "git_commit"
-"""The field that is missing if Go built the server from the module proxy."""
+_LEFT_OUT: Final = ("git_commit", "sync_always")
+"""Go omits the first if it built the server from the module proxy. Only refjs has the second by default."""
 _INBOX: Final = re.compile(r"_INBOX\.\d{6}")
 _SERVER_ID: Final = re.compile(r"N[A-Z2-7]{55}")
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
@@ -114,7 +114,7 @@ def wait_for(server: ServerProcess, path: str, member: str, count: int) -> None:
 def comparable(value: Json, key: str = "") -> Json:
     """Return ``value`` with each variable field replaced by its type."""
     if isinstance(value, dict):
-        return {name: comparable(member, name) for name, member in value.items() if name != _OF_A_BUILD}
+        return {name: comparable(member, name) for name, member in value.items() if name not in _LEFT_OUT}
     if isinstance(value, list):
         items = [comparable(item, key) for item in value]
         return (
@@ -134,7 +134,7 @@ def comparable(value: Json, key: str = "") -> Json:
 def keys(value: Json) -> list[str]:
     """Return every key of ``value``, with its path, in order."""
     if isinstance(value, dict):
-        known = {name: member for name, member in value.items() if name != _OF_A_BUILD}
+        known = {name: member for name, member in value.items() if name not in _LEFT_OUT}
         return [path for name, member in known.items() for path in (name, *(f"{name}.{p}" for p in keys(member)))]
     if isinstance(value, list):
         return [path for item in value for path in keys(item)]

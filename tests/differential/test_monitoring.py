@@ -232,3 +232,16 @@ def _exchange(server: ServerProcess, data: bytes) -> bytes:
             while more := connection.recv(1 << 16):
                 answer += more
     return re.sub(rb"Date: [^\r]*\r\n", b"", answer)
+
+
+@pytest.mark.req("CFG-JS-002")
+@pytest.mark.long
+@pytest.mark.parametrize(("ours", "real"), [("", "always"), ("always", "always"), ("10s", "10s")])
+def test_fsync_policy_is_reported_like_the_same_policy_of_nats_server(ours: str, real: str) -> None:
+    """The default of refjs shows as ``sync_interval: always`` does on nats-server."""
+    reported = []
+    for kind, interval in ((FollowingServer, ours), (RealServer, real)):
+        with kind("-m", "-1", config=f"jetstream {{ sync_interval: {interval!r} }}" if interval else "") as server:
+            config = json.loads(fetch(server, "/jsz").body)["config"]
+        reported.append([each for each in config.items() if each[0].startswith("sync")])
+    assert reported[0] == reported[1]

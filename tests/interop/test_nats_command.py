@@ -160,7 +160,7 @@ def shape(value: object) -> Shape:
     A nats-server that was built from its Go module reports no commit.
     """
     if isinstance(value, dict):
-        return {key: shape(each) for key, each in value.items() if key != "git_commit"}
+        return {key: shape(each) for key, each in value.items() if key not in ("git_commit", "sync_always")}
     if isinstance(value, list):
         return [shape(each) for each in value[:1]]
     if isinstance(value, float):

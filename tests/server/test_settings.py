@@ -121,7 +121,9 @@ SAID = [
         ServerOptions(
             jetstream=True,
             store_dir="d",
-            js=JetStreamConfig(1 << 30, 1 << 40, "D", strict=False, sync_interval=SECOND, by_block=True),
+            js=JetStreamConfig(
+                1 << 30, 1 << 40, "D", strict=False, sync_interval=SECOND, defers_fsync=True, by_block=True
+            ),
         ),
     ),
     (
@@ -327,13 +329,14 @@ def test_arbitrary_values_do_not_crash_the_config_reader(fields: dict[str, str])
 
 
 @pytest.mark.req("CFG-CLI-006")
-def test_jetstream_dir_is_under_store_dir_or_the_temp_directory(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files are kept in ``jetstream`` under the configured directory, or under the temporary directory."""
+def test_jetstream_dir_is_under_store_dir_or_the_state_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Files are kept in ``jetstream`` under the configured directory, or under the user's state directory."""
     assert ServerOptions(store_dir="/d").jetstream_dir == Path("/d/jetstream")
-    monkeypatch.setenv("TMPDIR", "/elsewhere")
-    assert ServerOptions().jetstream_dir == Path("/elsewhere/nats/jetstream")
-    monkeypatch.delenv("TMPDIR")
-    assert ServerOptions().jetstream_dir == Path("/tmp/nats/jetstream")
+    monkeypatch.setenv("XDG_STATE_HOME", "/elsewhere")
+    assert ServerOptions().jetstream_dir == Path("/elsewhere/refjs/jetstream")
+    monkeypatch.setenv("XDG_STATE_HOME", "relative")
+    monkeypatch.setenv("HOME", "/home/ann")
+    assert ServerOptions().jetstream_dir == Path("/home/ann/.local/state/refjs/jetstream")
 
 
 def test_flags_override_the_config_file(tmp_path: Path) -> None:

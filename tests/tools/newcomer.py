@@ -20,21 +20,22 @@ UTILITIES: Final = (
     *("awk", "basename", "bash", "cat", "chmod", "cp", "cut", "dirname", "env", "false", "find", "grep", "head", "ln"),
     *("ls", "make", "mkdir", "mv", "rm", "sed", "sh", "sleep", "sort", "tail", "touch", "tr", "true", "uname"),
 )
-_KEPT: Final = re.compile(r"(PIP|UV|SSL_CERT|LC)_\w+|\w+_(PROXY|proxy|CA_BUNDLE)|LANG|TERM|TMPDIR|NO_COLOR")
+_KEPT: Final = re.compile(r"(PIP|UV|SSL_CERT|LC)_\w+|\w+_(PROXY|proxy|CA_BUNDLE)|LANG|TERM|NO_COLOR")
 _NOT_KEPT: Final = ("PIP_CACHE_DIR", "UV_CACHE_DIR")
 
 
 def environment(folder: Path, *programs: str) -> dict[str, str]:
     """Create a bare machine's directories in ``folder`` and return its environment.  Add ``programs`` to its PATH."""
-    home, cache, tools = folder / "home", folder / "cache", folder / "bin"
-    for each in (home, cache, tools):
+    home, cache, tools, temporary = folder / "home", folder / "cache", folder / "bin", folder / "tmp"
+    for each in (home, cache, tools, temporary):
         each.mkdir(parents=True)
     (tools / "python3").symlink_to(Path(sys.executable).resolve())
     for program in (*UTILITIES, *programs):
         if found := shutil.which(program):
             (tools / program).symlink_to(found)
     kept = {name: value for name, value in os.environ.items() if _KEPT.fullmatch(name) and name not in _NOT_KEPT}
-    return _pip_configuration() | kept | {"HOME": str(home), "XDG_CACHE_HOME": str(cache), "PATH": str(tools)}
+    own = {"HOME": str(home), "XDG_CACHE_HOME": str(cache), "PATH": str(tools), "TMPDIR": str(temporary)}
+    return _pip_configuration() | kept | own
 
 
 def _pip_configuration() -> dict[str, str]:

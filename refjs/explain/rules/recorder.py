@@ -51,7 +51,7 @@ class Recorder:
             f"A power failure of {join_first_few(map(backtick, names))} discarded all data written since the last "
             "fsync."
         )
-        change = "Set `sync_always`, or keep replicas on servers that do not fail together."
+        change = "Set `sync_interval: always` on nats-server, or keep replicas on servers that do not fail together."
         self.record.add(Decision("power_failure", said, "STR-SEQ-004", change, self.servers.now()))
 
     def warnings(self) -> list[Decision]:

@@ -57,7 +57,7 @@ def measure_default_limits(directory: Path) -> Capacity:
     The storage limit is based on the file system that contains ``directory``, which need not exist yet.
     """
     there = directory
-    while not there.exists():
+    while not os.path.exists(there):  # noqa: PTH110 - ``Path.exists`` raises an error in another user's home
         there = there.parent
     if not hasattr(os, "statvfs") or not hasattr(os, "sysconf"):  # Windows
         from shutil import disk_usage  # noqa: PLC0415 - this import slows startup

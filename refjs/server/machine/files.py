@@ -44,8 +44,8 @@ _OPEN_SYNCS_MAX: Final = 32
 _SPACE_LOW: Final = 256 << 20
 """The free bytes below which a measurement must include the space of the files that were just deleted."""
 _TOO_MANY_OPEN: Final = (errno.EMFILE, errno.ENFILE)
-_LOCK: Final = ".lock"
-_OURS: Final = (_LOCK, UNSYNCED)
+LOCK: Final = ".lock"
+_OURS: Final = (LOCK, UNSYNCED)
 _LOCKED: Final = (errno.EWOULDBLOCK, errno.EACCES)
 """The error codes that ``flock`` returns if another process holds the lock.
 
@@ -164,7 +164,7 @@ class FileDisk:
 
     def _check_store_present(self, path: Path) -> None:
         """Raise ``Unreadable`` if ``path`` is missing only because the store's file system is not mounted."""
-        if not (self.root / _LOCK).exists() and not (self.root / MARKERS).exists():
+        if not (self.root / LOCK).exists() and not (self.root / MARKERS).exists():
             raise Unreadable(f"read {path}: the store directory is missing")
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
@@ -424,7 +424,7 @@ class FileDisk:
             _close_read_descriptor(self._reading.pop(name))
 
     def _lock_store_directory(self) -> int:
-        path = self.root / _LOCK
+        path = self.root / LOCK
         with convert_os_to_disk_errors("lock", path):
             descriptor = open_file(path, os.O_RDWR | os.O_CREAT)
             if not POSIX:

@@ -104,6 +104,18 @@ def _open_for_sync(path: Path) -> int:
     return open_file(path, os.O_RDONLY if POSIX else os.O_RDWR)
 
 
+def sync_path(path: Path) -> None:
+    """Fsync a file or a directory that no open store uses. Raise ``OSError`` if that fails."""
+    descriptor = _open_for_sync(path)
+    try:
+        sync_descriptor(descriptor)
+    except OSError as error:
+        if error.errno not in _NO_SYNC_OF_DIRECTORIES or not path.is_dir():
+            raise
+    finally:
+        os.close(descriptor)
+
+
 @contextmanager
 def temp_file_for_replacement(path: Path) -> Iterator[Path]:
     """Yield the path of the file that will replace ``path``. If the block fails, remove that file."""
@@ -219,7 +231,7 @@ class StoreSyncs:
         paths: list[Path] = []
         for directory, _, files in os.walk(self.root):
             paths += [Path(directory), *(Path(directory) / file for file in files)]
-        return paths + _same_device_parents(self.root)
+        return paths + list_same_device_parents(self.root)
 
     def sync_written_file(self, path: Path) -> None:
         """Fsync a file that this process has written. Raise ``DiskError`` if the file can no longer be opened."""
@@ -275,7 +287,7 @@ class StoreSyncs:
                 os.close(descriptor)
 
 
-def _same_device_parents(root: Path) -> list[Path]:
+def list_same_device_parents(root: Path) -> list[Path]:
     """Return the directories above ``root`` on the same file system. Another file system may not support fsync."""
     try:
         device = root.stat().st_dev
@@ -347,16 +359,8 @@ def _list_failed_fsync_files(root: Path) -> list[Path]:
 def _replace_with_fsynced_copy(path: Path) -> None:
     """Replace ``path`` with an fsynced copy of itself. Raise ``Unreadable`` if it cannot be read."""
     copy_file_atomically(path, path)
-    if not POSIX:
-        return
-    directory = _open_for_sync(path.parent)
-    try:
-        sync_descriptor(directory)
-    except OSError as error:
-        if error.errno not in _NO_SYNC_OF_DIRECTORIES:
-            raise
-    finally:
-        os.close(directory)
+    if POSIX:
+        sync_path(path.parent)
 
 
 def _read_chunk(file: BinaryIO) -> bytes:

@@ -24,16 +24,16 @@ def nats_server_data_warning(root: Path) -> str:
 
     Raise ``StartError`` if it holds only nats-server's data, because refjs would look like an empty server.
     """
-    found = _describe_nats_server_data(root)
+    found = describe_nats_server_data(root)
     if not found:
         return ""
     text = f"store directory {go_quote(str(root))} holds {found}, which refjs cannot read"
-    if _has_refjs_data(root):
+    if has_refjs_data(root):
         return f"JetStream {text}; refjs serves only its own streams; {_HOW_TO_MIGRATE}"
     raise StartError(f"Can't start JetStream: {text}; {_HOW_TO_MIGRATE}; no file was changed")
 
 
-def _describe_nats_server_data(root: Path) -> str:
+def describe_nats_server_data(root: Path) -> str:
     """Return a description of nats-server's data in ``root``, or an empty string if there is none."""
     accounts = _list_directory(root)
     streams = [
@@ -50,7 +50,12 @@ def _describe_nats_server_data(root: Path) -> str:
     return "the metadata of a nats-server cluster" if is_member else ""
 
 
-def _has_refjs_data(root: Path) -> bool:
+def is_account_of_nats_server(entry: Path) -> bool:
+    """Return whether an entry of a store directory is one in which nats-server keeps an account."""
+    return bool({"streams", "_js_"} & set(_list_directory(entry)))
+
+
+def has_refjs_data(root: Path) -> bool:
     """Return whether ``root`` holds the metadata of a refjs cluster or a file of a standalone refjs stream."""
     if any(name.startswith("log") for name in _list_directory(root / "_meta_")):
         return True

@@ -8,18 +8,23 @@ from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
 from refjs.server.options import ServerOptions
+from refjs.server.store.default_directory import find_temporary_store
 from refjs.server.store.foreign import nats_server_data_warning
+from refjs.server.store.moving import move_former_store
 
 
 def open_store(options: ServerOptions, log: Log) -> FileDisk:
     """Lock and return the store. Raise ``StartError`` if it is unusable or belongs to nats-server."""
+    if not options.store_dir:
+        move_former_store(find_temporary_store(), options.jetstream_dir, log)
     warning = nats_server_data_warning(options.jetstream_dir)
     if warning:
         log.write(Level.WARN, warning)
     try:
         disk = FileDisk(options.jetstream_dir)
     except DiskError as error:
-        raise StartError(f"Can't start JetStream: {error}") from error
+        advice = "" if options.store_dir else "; choose another store directory with -sd"
+        raise StartError(f"Can't start JetStream: {error}{advice}") from error
     if not disk.is_locked:
         log.write(Level.WARN, "Storage directory cannot be locked: make sure that no other server uses it")
     return disk
