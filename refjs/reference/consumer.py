@@ -279,7 +279,7 @@ class Consumer:
         """Acknowledge every message up to ``seq`` that is waiting for an ack (CON-ACK-004).
 
         With ack policy "all", an ack does not cover the messages that the consumer has abandoned because of
-        ``max_deliver``.
+        ``max_deliver``. The ack floor stays below every unacknowledged delivery, so that its ack is still accepted.
         """
         seqs = sorted(earlier for earlier in self.ack_pending if earlier <= seq)
         is_outstanding = self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq
@@ -287,7 +287,8 @@ class Consumer:
             return []
         first_delivery = self.ack_pending[seq].consumer_seq if seq in self.ack_pending else consumer_seq
         self._forget_deliveries(seqs)
-        self.ack_floor = SequencePair(first_delivery, seq) if self.ack_pending else self.delivered
+        below_pending = [pending.consumer_seq - 1 for pending in self.ack_pending.values()]
+        self.ack_floor = SequencePair(min(first_delivery, *below_pending), seq) if below_pending else self.delivered
         return seqs
 
     def finish(self, seqs: list[int]) -> None:

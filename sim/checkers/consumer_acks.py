@@ -12,7 +12,9 @@ from sim.checkers.evidence import Evidence, Publish, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
+from sim.faults import Ambush, Blow, Kill, PowerFailure, StepDown
 from sim.histories.records import Acked, Action, Delivered, Mark, Outcome, Position, Pulled, Unlogged
+from sim.plans.actions import Crash
 from sim.world.world import NEVER
 
 C3: Final = "the ack floor never decreases and covers only delivered and acknowledged messages"
@@ -39,6 +41,10 @@ def check_ack_floors(evidence: Evidence) -> Verdict:
         consumer: _find_seqs_to_deliver(evidence, consumer)
         for consumer in {floor.consumer: None for floor in evidence.floors}
     }
+    for consumer, terms in evidence.consumer_terms().items():
+        if terms.ack_policy == "none":  # The floor rises when a delivery is recorded, and a stop can delay the sending.
+            delivered[consumer] = dict.fromkeys(delivered.get(consumer, {}), 0)
+            acked.pop(consumer, None)
     seen: dict[tuple[str, str], Seq] = {}
     for floor in evidence.floors:
         before = seen.get((floor.consumer, floor.server), 0)
@@ -250,14 +256,27 @@ def seqs_possibly_at_max_deliver(
 def _may_have_hit_max_deliver(evidence: Evidence, consumer: str, missing: list[Seq]) -> bool:
     """Return whether the missing messages may have reached ``max_deliver`` with every delivery lost in transit.
 
-    A lost delivery shows up as a gap in the consumer sequences only if a client received a later delivery.
+    A lost delivery shows up as a gap in the consumer sequences only if a client received a later delivery. A server
+    that stops is no excuse (CON-DLV-011).
     """
     terms = evidence.consumer_terms().get(consumer)
-    if terms is None or terms.max_deliver <= 0:
+    if terms is None or terms.max_deliver <= 0 or _has_only_stops(evidence):
         return False
     seen = {each.consumer_seq: each.seq for each in evidence.delivered if each.consumer == consumer}
     last = max(seen.values(), default=0)
     return len({seq for seq in missing if seq < last}) <= max(seen, default=0) - len(seen)
+
+
+def _has_only_stops(evidence: Evidence) -> bool:
+    """Return whether the plan only stops servers, and every client reads all that is sent to it."""
+    plan = evidence.plan
+    if plan is None or plan.setup is None or not (plan.setup.routes_end or plan.setup.servers == 1):
+        return False
+    return not any(isinstance(each, Crash) for each in plan.clients or ()) and all(
+        isinstance(each, Kill | PowerFailure | StepDown)
+        or (isinstance(each, Ambush) and each.blow in (Blow.KILL, Blow.POWER_FAILURE))
+        for each in plan.faults
+    )
 
 
 def _may_have_waiting_client(evidence: Evidence, consumer: str) -> bool:
@@ -268,7 +287,8 @@ def _may_have_waiting_client(evidence: Evidence, consumer: str) -> bool:
     client's threshold.
     """
     pulls = {pull.client: pull for pull in evidence.of(Pulled) if pull.consumer == consumer}
-    counts = Counter([(each.client, each.pull) for each in evidence.delivered if each.consumer == consumer])
+    received = [*evidence.delivered, *evidence.repeated]
+    counts = Counter([(each.client, each.pull) for each in received if each.consumer == consumer])
     waiting = [counts[client, pull.pull] < pull.batch for client, pull in pulls.items()]
     terms = evidence.consumer_terms().get(consumer)
     return all(waiting) or (any(waiting) and (terms is None or terms.priority_policy != "overflow"))

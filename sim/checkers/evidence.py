@@ -204,6 +204,8 @@ class Evidence:
     publishes: dict[str, list[Publish]] = field(default_factory=dict)
     observed: dict[str, list[Observed]] = field(default_factory=dict)
     delivered: list[Delivered] = field(default_factory=list)
+    repeated: list[Delivered] = field(default_factory=list)
+    """The copies of deliveries that a server has repeated after a fault. They are not in ``delivered``."""
     confirmed_acks: list[AckConfirmed] = field(default_factory=list)
     floors: list[FloorSeen] = field(default_factory=list)
     marks: list[Marked] = field(default_factory=list)
@@ -358,7 +360,26 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             _store_non_operation_record(evidence, record)
     if without_deleted:
         _drop_stale_stream_infos(evidence)
+        _drop_repeated_deliveries(evidence)
     return evidence
+
+
+def _drop_repeated_deliveries(evidence: Evidence) -> None:
+    """Count a delivery once if a server has repeated it because a fault may have lost it (CON-DLV-011).
+
+    A delivery that an ack wait would bring again is never repeated with the same numbers, so its copy stays.
+    """
+    terms = evidence.consumer_terms()
+    since = min((mark.at for mark in evidence.marks if mark.mark not in _NO_FAULTS), default=NEVER)
+    seen: set[tuple[str, Seq, Seq, int]] = set()
+    kept: list[Delivered] = []
+    for each in evidence.delivered:
+        numbers, own = (each.consumer, each.consumer_seq, each.seq, each.delivery), terms.get(each.consumer)
+        is_last = own is not None and (own.ack_policy != "explicit" or 0 < own.max_deliver <= each.delivery)
+        is_repeat = is_last and each.consumer_seq > 0 and each.at >= since and numbers in seen
+        (evidence.repeated if is_repeat else kept).append(each)
+        seen.add(numbers)
+    evidence.delivered = kept
 
 
 def _may_be_repeated_delete(evidence: Evidence, request: Request) -> bool:

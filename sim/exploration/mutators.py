@@ -52,6 +52,8 @@ SHARES: Final = {
     "replacement": 1,
     "maintenance": 1,
     "workloads": 6,
+    "deliveries": 1,
+    "deliveries_standalone": 1,
 }
 """The scenarios to fuzz, each with a weight that determines how often it is chosen.
 

@@ -60,8 +60,8 @@
   story: With sync_interval always, a standalone server skips the fsync for all consumer entries, not only for deliveries.
   module: refjs.core.replica.stream_log
   function: StreamLog.propose
-  sound: not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver))
-  faulty: not isinstance(entry, ForConsumer)
+  sound: self.has_promised or not isinstance(entry.entry, (Deliver, ConfirmSent))
+  faulty: self.has_promised
 # Pipelined publishes overflow a discard-new stream on a standalone server, and a later publish succeeds after a purge.
 # After a restart, that message has a higher sequence than its publish ack reported.
 - name: rejected publishes use up sequences in a replay

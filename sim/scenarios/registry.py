@@ -21,6 +21,7 @@ from sim.scenarios.cluster import (
 )
 from sim.scenarios.concurrent_writes import concurrent_writes
 from sim.scenarios.custom import file_part_of_name, load_scenario
+from sim.scenarios.deliveries import deliveries, deliveries_standalone
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.fuzz import (
     concurrent_admin,
@@ -96,7 +97,7 @@ _ALL: Final = (
     silent_corruption(),
 )
 
-_BY_NAME: Final = {scenario.name: scenario for scenario in (*_ALL, workloads(_ALL))}
+_BY_NAME: Final = {scenario.name: scenario for scenario in (*_ALL, deliveries(), deliveries_standalone(), workloads(_ALL))}
 
 
 class _Scenarios(Mapping[str, Scenario]):
@@ -124,6 +125,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
 INTERNAL_SCENARIOS: Final = frozenset({
     "fuzz", "configurations", "vectors", "traces", "surveys", "workloads", "raft_group", "raft_fuzz",
     "silent_corruption", "fuzz_small", "configurations_small", "traces_small", "corruption_small",
+    "deliveries", "deliveries_standalone",
 })  # fmt: skip
 """The scenarios that serve only refjs's own tests. ``refjs sim list`` shows them with ``--all``."""
 

@@ -216,6 +216,7 @@ class Broker:
             if event.ticket == self._awaited_ticket:  # Resume the work that was waiting for this fsync.
                 self.engine.logs.synced()
             self.engine.router.deliver_synced_messages(event.ticket)
+            self.engine.receipts.resume_after_fsync(self.engine.now)
         # A deadline event needs no handler, since ``run_until_idle`` fires all due timers.
         elif not isinstance(event, DeadlineReached):
             self._dispatch_infrequent_event(event)
@@ -501,6 +502,7 @@ class Broker:
             except DiskError as error:
                 self._disable_jetstream_on_error(error)
         self.engine.router.deliver_synced_messages(self._fsyncs.issue_ticket())
+        self.engine.receipts.resume_after_fsync(self.engine.now)
 
     def _write_jetstream_changes(self) -> None:
         """Write all pending JetStream changes to disk.

@@ -19,6 +19,7 @@ from refjs.core.cluster.logs import META, ClusterLogs, last_unapplied_revision
 from refjs.core.cluster.messages import ServerStatus
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.rules_in_force import read_stored_rules
 from refjs.core.engine.events import Effect, Event
 from refjs.core.engine.logs import LocalLogs
 from refjs.core.engine.options import BrokerOptions
@@ -221,6 +222,7 @@ class DetachedMember:
             options, now=now, seed=rng.next64(), logs=logs, crypto=crypto, outside=outside, process=process
         )
         assert self.broker.jetstream is not None, "a server with a store must have JetStream"
+        self.broker.engine.cluster_view.rules = read_stored_rules(logs.cluster.groups[META])  # It may rejoin.
         logs.record_served_streams(self.broker.jetstream)
         self._run_until_idle(now)
 

@@ -228,7 +228,9 @@ class Handovers:
 
         Incremental work, such as a large purge, is due again one nanosecond after each of its steps.
         """
-        if group.raft.state.applied < group.raft.last_index:
+        host = self._stream_host_of(group)
+        is_sending = host is not None and any(each.sent.has_open_receipts() for each in host.consumers.values())
+        if is_sending or group.raft.state.applied < group.raft.last_index:  # The successor would repeat a delivery.
             return False
         return (
             not self._is_querying() if group.name == META else self._broker.engine.timers.earliest_deadline() > now + 1

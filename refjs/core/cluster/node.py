@@ -54,6 +54,7 @@ from refjs.core.cluster.messages import (
     ServerStatus,
 )
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.peer_receipts import PeerReceipts
 from refjs.core.cluster.placement import DISK_FULL
 from refjs.core.cluster.recovery.damaged_replicas import hand_over_if_jetstream_disabled, recover_damaged_replicas
 from refjs.core.cluster.recovery.lost_quorums import LostQuorums
@@ -164,6 +165,7 @@ class Node:
             is_querying=self._leader_queries.has_pending,
         )
         self._pulls = self._handovers.pulls
+        self._peer_receipts = PeerReceipts(self.broker.engine.receipts, self._roster)
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
@@ -193,6 +195,7 @@ class Node:
         if is_status_due:
             self._accounts.run_periodic_sync(now)
             self._pulls.drop_stale_requests(now)
+            self._peer_receipts.give_up_ignored_questions()
             self._run_recovery_policies(now)
         effects: list[NodeEffect] = []
         self._finish_event_processing(effects, now)
@@ -357,6 +360,8 @@ class Node:
         elif isinstance(message, (InterestUpdate, InterestHeartbeat, InterestRequest, InterestSnapshot)):
             self._interest.receive(message, now)
             self._accounts.load_advertised_accounts(message)
+            if isinstance(message, InterestSnapshot):  # The route is new, or has lost messages.
+                self.broker.engine.receipts.lose_peer(message.sender)
         elif isinstance(message, ServerStatus):
             self._roster.receive(message, now)
             self._accounts.mark_peer_online(message.sender)
@@ -385,6 +390,8 @@ class Node:
     def _dispatch_replica_note(self, note: ReplicaNote) -> None:
         if note.topic == Topic.SESSIONS.value:
             self._handovers.store_sessions_from_leader(note)
+        elif note.topic in (Topic.RECEIPT_REQUEST.value, Topic.RECEIPT.value):
+            self._peer_receipts.receive(note, self._logs.now)
         elif note.topic == Topic.REMOVED.value:
             self._logs.is_removed = True
         elif self._storage_limits is None or self._storage_limits.should_accept_replica_note(note):
@@ -423,6 +430,7 @@ class Node:
         self._fail_over_from_lost_peer(peer)
 
     def _fail_over_from_lost_peer(self, peer: ServerId) -> None:
+        self.broker.engine.receipts.lose_peer(peer)
         if not self.cluster.fails_over_at_once:
             return
         now = self._logs.now

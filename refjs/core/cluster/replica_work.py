@@ -29,6 +29,9 @@ class Topic(IntEnum):
     SESSIONS = 7
     REMOVED = 8
     """A note for the meta group that tells a server of its removal, because Raft sends it nothing after that."""
+    RECEIPT_REQUEST = 9
+    RECEIPT = 10
+    """These two notes belong to no group (``cluster.peer_receipts``). They need ``RULES_11``."""
 
 
 @final

@@ -9,6 +9,7 @@ removed messages by calling ``stored`` and ``removed``.
 from __future__ import annotations
 
 from collections import OrderedDict
+from itertools import takewhile
 from typing import Final, assert_never, final
 
 from refjs.core.consumer import ack_floor
@@ -17,6 +18,7 @@ from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
     AdvanceTime,
+    ConfirmSent,
     ConsumerEntry,
     Deliver,
     ExhaustDeliveries,
@@ -34,6 +36,7 @@ from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.records import SequenceInfo
+from refjs.core.types.rules_level import RULES_11
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 
 _FOREVER: Final[Nanos] = 1 << 61
@@ -116,6 +119,8 @@ class Consumer:
         self.pending = PendingSet()
         self.deliveries: dict[Seq, int] = {}
         self.exhausted: dict[Seq, None] = {}
+        self.unconfirmed: dict[Seq, Delivery] = {}
+        """The deliveries that may not have been sent and that no ack wait would repeat, oldest first (CON-DLV-011)."""
         self.timestamp: Nanos = created
         self.revision = 0
         """The number of times that the consumer was updated or reset."""
@@ -138,6 +143,7 @@ class Consumer:
         """
         seq = message.seq
         count = self.deliveries.pop(seq, 1)
+        self._note_received(seq)
         if seq in self.exhausted:
             del self.exhausted[seq]
             if not purged:
@@ -167,7 +173,8 @@ class Consumer:
 
     def unacked_seqs(self) -> list[Seq]:
         """Return the sequences of all unacknowledged messages, including those that reached ``max_deliver``."""
-        return [*(seq for seq, _ in self.pending.items()), *self.exhausted]
+        unconfirmed = [seq for seq in self.unconfirmed if seq not in self.pending]
+        return [*(seq for seq, _ in self.pending.items()), *self.exhausted, *unconfirmed]
 
     def needs_message(self, message: StoredMessage) -> bool:
         """Return whether interest retention must keep ``message`` for this consumer (STR-RET-005)."""
@@ -175,6 +182,8 @@ class Consumer:
 
     def awaits(self, seq: Seq) -> bool:
         """Return whether the matching message at ``seq`` is still undelivered or unacknowledged."""
+        if seq in self.unconfirmed:
+            return True
         return seq in self.pending or seq >= self.next_seq or seq in self.first or seq in self.exhausted
 
     # -- applying entries ---------------------------------------------------------------------------------------
@@ -189,6 +198,8 @@ class Consumer:
         match entry:
             case Deliver():
                 self._deliver(entry, applied)
+            case ConfirmSent():
+                self._confirm_sent(entry.consumer_seq, applied)
             case Acknowledge() | Terminate():
                 self._apply_ack(entry, applied)
             case Nak() | Requeue():
@@ -199,6 +210,12 @@ class Consumer:
                 self._pass_time(entry, applied)
             case ExhaustDeliveries():
                 self._abandon_at_max_deliver(entry.seq, entry.timestamp, applied)
+            case _:
+                self._reposition_or_reconfigure(entry)
+        return applied
+
+    def _reposition_or_reconfigure(self, entry: Skip | Reset | Reconfigure) -> None:
+        match entry:
             case Skip():
                 self._skip(entry)
             case Reset():
@@ -207,7 +224,6 @@ class Consumer:
                 self._reconfigure(decode_consumer_config(entry.config))
             case _:
                 assert_never(entry)
-        return applied
 
     def _deliver(self, entry: Deliver, applied: Applied) -> None:
         self.timestamp = max(self.timestamp, entry.timestamp)
@@ -215,6 +231,9 @@ class Consumer:
             return
         delivered, first_deadline = self.delivered, entry.timestamp + self.ack_wait(1)
         needs_no_ack = self.config.ack_policy is AckPolicy.NONE
+        awaits_receipt = entry.rules >= RULES_11
+        if entry.repeats is not None:
+            self._repeat_unconfirmed(entry.repeats, entry.timestamp, applied)
         for seq in entry.seqs:
             if seq >= self.next_seq or seq in self.first:
                 count = 1
@@ -222,20 +241,60 @@ class Consumer:
             elif seq in self.pending:
                 count = self.deliveries.get(seq, 1) + 1
                 self.deliveries[seq] = count
+                self._note_received(seq)
             else:
                 continue
             delivered.consumer_seq += 1
-            if needs_no_ack:
+            delivery = Delivery(seq, delivered.consumer_seq, count, self.num_pending)
+            applied.deliveries.append(delivery)
+            if awaits_receipt and self._is_lost_unless_sent(count):
+                self.unconfirmed[seq] = delivery
+            elif needs_no_ack:
                 applied.removed.append(seq)
-            elif count == 1:
-                self.pending.add(seq, delivered.consumer_seq, first_deadline)
-            else:
+            if count > 1:
                 self.pending.restart(seq, entry.timestamp + self.ack_wait(count))
-            applied.deliveries.append(Delivery(seq, delivered.consumer_seq, count, self.num_pending))
+            elif not needs_no_ack:
+                self.pending.add(seq, delivered.consumer_seq, first_deadline)
         if applied.deliveries:
             delivered.last_active = entry.timestamp
             if needs_no_ack:
                 self.ack_floor.consumer_seq, self.ack_floor.stream_seq = delivered.consumer_seq, delivered.stream_seq
+
+    def _is_lost_unless_sent(self, count: int) -> bool:
+        """Return whether delivery number ``count`` is the last one, or a later ack would cover it."""
+        return self.config.ack_policy is not AckPolicy.EXPLICIT or 0 < self.config.max_deliver <= count
+
+    def _repeat_unconfirmed(self, seqs: list[Seq], timestamp: Nanos, applied: Applied) -> None:
+        """Make the unconfirmed deliveries of ``seqs`` again, with the same sequences and a new ack wait.
+
+        The messages of later unconfirmed deliveries count as pending, because the client may not have them either.
+        """
+        left, pending = dict.fromkeys(seqs), self.num_pending + len(self.unconfirmed)
+        for seq, each in self.unconfirmed.items():
+            pending -= 1
+            if seq in left:
+                del left[seq]
+                applied.deliveries.append(Delivery(seq, each.consumer_seq, each.deliveries, pending))
+                if seq in self.pending:
+                    self.pending.restart(seq, timestamp + self.ack_wait(each.deliveries))
+            if not left:
+                break
+
+    def _confirm_sent(self, consumer_seq: Seq, applied: Applied) -> None:
+        """Finish the deliveries that need no ack, and let an ack wait that has ended meanwhile take effect."""
+        sent = list(takewhile(lambda each: each.consumer_seq <= consumer_seq, self.unconfirmed.values()))
+        for seq in [each.seq for each in sent]:
+            del self.unconfirmed[seq]
+            pending = self.pending.get(seq)
+            if pending is None:
+                applied.removed.append(seq)
+            elif pending.deadline <= self.timestamp:
+                self.pending.restart(seq, pending.deadline)
+
+    def _note_received(self, seq: Seq) -> None:
+        """Stop waiting for a confirmation, because the client has responded or the delivery no longer matters."""
+        if self.unconfirmed:
+            self.unconfirmed.pop(seq, None)
 
     def _move_past(self, seq: Seq) -> None:
         if self.first and next(iter(self.first)) == seq:
@@ -251,15 +310,16 @@ class Consumer:
 
     def _apply_ack(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
         if self.config.ack_policy is not AckPolicy.EXPLICIT:
-            self._ack_through(entry.seq, entry.consumer_seq, entry.timestamp, applied)
+            self._ack_through(entry, applied)
         else:
             self._ack_one(entry.seq, entry.timestamp, applied)
 
-    def _ack_through(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, applied: Applied) -> None:
-        """Acknowledge all messages up to ``seq``.
+    def _ack_through(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
+        """Acknowledge all messages up to ``entry.seq``.
 
         An ack has no effect if its delivery is unknown or has already been acknowledged.
         """
+        seq, consumer_seq, timestamp = entry.seq, entry.consumer_seq, entry.timestamp
         acked = self.pending.seqs_up_to(seq) if seq <= self.delivered.stream_seq else []
         if acked and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
             acknowledged = self.pending.get(seq)
@@ -270,6 +330,9 @@ class Consumer:
             # Move the ack floor only to the first delivery of the acknowledged message. Messages with higher stream
             # sequences may have been delivered before the redelivery, and may still be unacknowledged.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
+            lowest = self.pending.first()
+            if lowest is not None and entry.rules >= RULES_11:  # A removed message has no record of its first delivery.
+                first = min(first, lowest.consumer_seq - 1)
             ack_floor.advance_after_ack_all(self.ack_floor, SequenceInfo(first, seq), self.delivered, self.pending)
             self.ack_floor.last_active = timestamp
         elif seq > self.delivered.stream_seq and self.config.ack_policy is AckPolicy.FLOW_CONTROL:
@@ -295,6 +358,7 @@ class Consumer:
 
     def _forget_delivery(self, seq: Seq) -> None:
         self.pending.remove(seq)
+        self._note_received(seq)
         if self.deliveries:
             self.deliveries.pop(seq, None)
 
@@ -305,6 +369,7 @@ class Consumer:
             return False
         if self.deliveries:
             self.deliveries.pop(seq, None)
+        self._note_received(seq)
         ack_floor.move_on(self.ack_floor, pending.consumer_seq, self.delivered, self.pending)
         return True
 
@@ -314,6 +379,7 @@ class Consumer:
         if isinstance(entry, Requeue):
             self.pending.requeue_at_back(entry.seq)
             return
+        self._note_received(entry.seq)
         # If the consumer has a backoff, the nak delay is extended by the difference between the current backoff
         # interval and the first interval.
         if entry.delay > 0:
@@ -325,6 +391,7 @@ class Consumer:
 
     def _extend(self, entry: InProgress) -> None:
         if entry.seq in self.pending:
+            self._note_received(entry.seq)
             self.pending.extend(entry.seq, entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1)))
             self.delivered.last_active = entry.timestamp
 
@@ -336,7 +403,9 @@ class Consumer:
         for seq in self.pending.expired(entry.timestamp):
             # A message that was redelivered exactly up to ``max_deliver`` is requeued here. The leader's profile
             # decides when it proposes ``ExhaustDeliveries``, so that all replicas apply this entry alike (CON-ACK-013).
-            if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):
+            if seq in self.unconfirmed:  # It waits in the queue until it is confirmed or repeated.
+                self.pending.queue(seq)
+            elif limit == 1 or 0 < limit < self.deliveries.get(seq, 1):
                 self._abandon_at_max_deliver(seq, entry.timestamp, applied)
             else:
                 self.pending.queue(seq)
@@ -351,6 +420,7 @@ class Consumer:
         """
         if self.pending.remove(seq) is None:
             return
+        self._note_received(seq)
         self.delivered.last_active = timestamp
         self.exhausted[seq] = None
         self.deliveries.setdefault(seq, 1)
@@ -376,6 +446,7 @@ class Consumer:
         self.pending = PendingSet()
         self.deliveries = {}
         self.exhausted = {}
+        self.unconfirmed = {}
 
     def _default_reset_seq(self) -> Seq:
         """Return the sequence at which a reset without an explicit sequence restarts the consumer.
@@ -427,6 +498,7 @@ class Consumer:
         assert all(seq < self.next_seq for seq, _ in self.pending.items())
         assert all(seq not in self.exhausted for seq, _ in self.pending.items())
         assert all(seq in self.pending or seq in self.exhausted for seq in self.deliveries)
+        assert self.config.ack_policy is AckPolicy.NONE or all(seq in self.pending for seq in self.unconfirmed)
 
 
 def ack_wait_of(config: ConsumerConfig, count: int) -> Nanos:

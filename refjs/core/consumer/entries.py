@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_11, RulesLevel
 from refjs.core.types.units import Nanos, Seq
 
 
@@ -15,26 +16,52 @@ class Deliver:
     ``revision`` identifies the consumer configuration under which the leader chose the messages. If the consumer was
     updated after the leader chose the messages, the ``Deliver`` entry has no effect. Applying an outdated ``Deliver``
     entry could skip messages that match the consumer's new filters.
+
+    From ``RULES_11``, a delivery that no ack wait would repeat stays unconfirmed until a ``ConfirmSent`` entry covers
+    it. ``repeats`` lists the unconfirmed deliveries that are sent again before ``seqs`` (CON-DLV-011).
     """
 
-    __slots__ = ("revision", "seqs", "timestamp")
+    __slots__ = ("repeats", "revision", "rules", "seqs", "timestamp")
 
-    def __init__(self, seqs: list[Seq], timestamp: Nanos, revision: int) -> None:
+    def __init__(
+        self,
+        seqs: list[Seq],
+        timestamp: Nanos,
+        revision: int,
+        rules: RulesLevel = ORIGINAL_RULES,
+        repeats: list[Seq] | None = None,
+    ) -> None:
         self.seqs = seqs
         self.timestamp = timestamp
         self.revision = revision
+        self.rules = rules
+        self.repeats = repeats or None
+
+
+@final
+class ConfirmSent:
+    """The deliveries up to ``consumer_seq`` have reached their subscribers (CON-DLV-011). It needs ``RULES_11``."""
+
+    __slots__ = ("consumer_seq",)
+
+    def __init__(self, consumer_seq: Seq) -> None:
+        self.consumer_seq = consumer_seq
 
 
 @final
 class Acknowledge:
-    """A client acknowledged delivery ``consumer_seq`` of the message at ``seq`` (CON-ACK-001, CON-ACK-004)."""
+    """A client acknowledged delivery ``consumer_seq`` of the message at ``seq`` (CON-ACK-001, CON-ACK-004).
 
-    __slots__ = ("consumer_seq", "seq", "timestamp")
+    From ``RULES_11``, an ack that covers earlier messages keeps the ack floor below every unacknowledged delivery.
+    """
 
-    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos) -> None:
+    __slots__ = ("consumer_seq", "rules", "seq", "timestamp")
+
+    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.consumer_seq = consumer_seq
         self.timestamp = timestamp
+        self.rules = rules
 
 
 @final
@@ -75,12 +102,13 @@ class InProgress:
 class Terminate:
     """A client sent ``+TERM`` to stop all redeliveries of the message at ``seq`` (CON-ACK-008)."""
 
-    __slots__ = ("consumer_seq", "seq", "timestamp")
+    __slots__ = ("consumer_seq", "rules", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos) -> None:
+    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.consumer_seq = consumer_seq
         self.timestamp = timestamp
+        self.rules = rules
 
 
 @final
@@ -158,6 +186,7 @@ class Reconfigure:
 
 ConsumerEntry: TypeAlias = (
     Deliver
+    | ConfirmSent
     | Acknowledge
     | AcknowledgeEach
     | Nak
@@ -184,6 +213,10 @@ _RESET: Final = 10
 _ACKNOWLEDGE_EACH: Final = 11
 _PUT_BACK: Final = 12
 _RESET_TO_LATEST: Final = 13
+_DELIVER_UNCONFIRMED: Final = 14
+_CONFIRM_SENT: Final = 15
+_ACKNOWLEDGE_11: Final = 16
+_TERMINATE_11: Final = 17
 
 _Brief: TypeAlias = InProgress | ExhaustDeliveries | Requeue | Reset
 """The entry types that contain only a sequence and a timestamp."""
@@ -201,13 +234,12 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
     """Append the canonical encoding of ``entry``."""
     match entry:
         case Deliver():
-            writer.u64(_DELIVER)
-            writer.u64s(entry.seqs)
-            writer.i64(entry.timestamp)
-            writer.u64(entry.revision)
-        case Acknowledge():
-            _write_common_fields(writer, _ACKNOWLEDGE, entry.seq, entry.timestamp)
+            _write_delivery(writer, entry)
+        case ConfirmSent():
+            writer.u64(_CONFIRM_SENT)
             writer.u64(entry.consumer_seq)
+        case Acknowledge() | Terminate():
+            _write_ack(writer, entry)
         case AcknowledgeEach():
             writer.u64(_ACKNOWLEDGE_EACH)
             writer.u64s(entry.seqs)
@@ -219,9 +251,6 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
             _write_common_fields(writer, _RESET_TO_LATEST, entry.seq, entry.timestamp)
         case InProgress() | ExhaustDeliveries() | Requeue() | Reset():
             _write_common_fields(writer, _KIND_OF_BRIEF[type(entry)], entry.seq, entry.timestamp)
-        case Terminate():
-            _write_common_fields(writer, _TERMINATE, entry.seq, entry.timestamp)
-            writer.u64(entry.consumer_seq)
         case AdvanceTime():
             _write_common_fields(writer, _PASS_TIME, 0, entry.timestamp)
         case Skip():
@@ -232,6 +261,21 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
             writer.blob(entry.config)
         case _:
             assert_never(entry)
+
+
+def _write_delivery(writer: Writer, entry: Deliver) -> None:
+    writer.u64(_DELIVER_UNCONFIRMED if entry.rules >= RULES_11 else _DELIVER)
+    writer.u64s(entry.seqs)
+    writer.i64(entry.timestamp)
+    writer.u64(entry.revision)
+    if entry.rules >= RULES_11:
+        writer.u64s(entry.repeats or [])
+
+
+def _write_ack(writer: Writer, entry: Acknowledge | Terminate) -> None:
+    old, new = (_ACKNOWLEDGE, _ACKNOWLEDGE_11) if isinstance(entry, Acknowledge) else (_TERMINATE, _TERMINATE_11)
+    _write_common_fields(writer, new if entry.rules >= RULES_11 else old, entry.seq, entry.timestamp)
+    writer.u64(entry.consumer_seq)
 
 
 def _write_common_fields(writer: Writer, kind: int, seq: Seq, timestamp: Nanos) -> None:
@@ -249,17 +293,25 @@ def read_consumer_entry(reader: Reader) -> ConsumerEntry:
         return AcknowledgeEach(reader.u64s(), reader.i64())
     if kind == _RECONFIGURE:
         return Reconfigure(reader.blob())
+    if kind == _DELIVER_UNCONFIRMED:
+        return Deliver(reader.u64s(), reader.i64(), reader.u64(), RULES_11, reader.u64s())
+    if kind == _CONFIRM_SENT:
+        return ConfirmSent(reader.u64())
+    return _read_entry_with_common_fields(reader, kind)
+
+
+def _read_entry_with_common_fields(reader: Reader, kind: int) -> ConsumerEntry:
     seq, timestamp = reader.u64(), reader.i64()
     if kind in _BRIEF:
         return _BRIEF[kind](seq, timestamp)
     if kind == _RESET_TO_LATEST:
         return Reset(seq, timestamp, to_latest=True)
-    if kind == _ACKNOWLEDGE:
-        return Acknowledge(seq, reader.u64(), timestamp)
+    if kind in (_ACKNOWLEDGE, _ACKNOWLEDGE_11):
+        return Acknowledge(seq, reader.u64(), timestamp, ORIGINAL_RULES if kind == _ACKNOWLEDGE else RULES_11)
     if kind == _REFUSE:
         return Nak(seq, reader.i64(), timestamp)
-    if kind == _TERMINATE:
-        return Terminate(seq, reader.u64(), timestamp)
+    if kind in (_TERMINATE, _TERMINATE_11):
+        return Terminate(seq, reader.u64(), timestamp, ORIGINAL_RULES if kind == _TERMINATE else RULES_11)
     if kind == _PASS_TIME:
         return AdvanceTime(timestamp)
     if kind == _SKIP:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
-from refjs.core.consumer.consumer import Consumer, Start
+from refjs.core.consumer.consumer import Consumer, Delivery, Start
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.plain import decode_consumer_config, encode_config
 from refjs.core.types.records import SequenceInfo
@@ -12,6 +12,13 @@ from refjs.core.types.records import SequenceInfo
 
 def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None = None) -> None:
     """Append the canonical encoding of ``consumer``. If ``num_pending`` is given, it overrides the consumer's count."""
+    if consumer.unconfirmed:  # An empty name introduces them, so that other consumers keep the encoding of format 10.
+        writer.text("")
+        writer.u64(len(consumer.unconfirmed))
+        for each in consumer.unconfirmed.values():
+            writer.u64(each.seq)
+            writer.u64(each.consumer_seq)
+            writer.u64(each.deliveries)
     writer.text(consumer.name)
     writer.blob(encode_config(consumer.config))
     writer.i64(consumer.created)
@@ -38,6 +45,8 @@ def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None =
 def read_consumer(reader: Reader) -> Consumer:
     """Decode a consumer that ``write_consumer`` encoded."""
     name = reader.text()
+    unconfirmed = [] if name else [_read_delivery(reader) for _ in range(reader.count())]
+    name = name or reader.text()
     config = decode_consumer_config(reader.blob())
     created, timestamp, revision, next_seq = reader.i64(), reader.i64(), reader.u64(), reader.u64()
     consumer = Consumer(name, config, created, Start(next_seq, 0, []))
@@ -55,7 +64,12 @@ def read_consumer(reader: Reader) -> Consumer:
         seq = reader.u64()
         consumer.deliveries[seq] = reader.u64()
     consumer.exhausted = dict.fromkeys(reader.u64s())
+    consumer.unconfirmed = {each.seq: each for each in unconfirmed}
     return consumer
+
+
+def _read_delivery(reader: Reader) -> Delivery:
+    return Delivery(reader.u64(), reader.u64(), reader.u64(), 0)
 
 
 def fork(consumer: Consumer) -> Consumer:

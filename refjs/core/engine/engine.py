@@ -19,6 +19,7 @@ from refjs.core.engine.events import CheckPassword
 from refjs.core.engine.logs import Logs
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.read_gate import ReadGates
+from refjs.core.engine.receipts import Receipts
 from refjs.core.engine.router import Router
 from refjs.core.engine.secrets import Secrets
 from refjs.core.engine.timers import Timer, Timers
@@ -82,8 +83,8 @@ class Engine:
     __slots__ = (
         "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
         "checks", "closed", "cluster_view", "crypto", "fast_batches_open", "gates", "hooks", "incremental",
-        "is_jetstream_ended", "lines", "logs", "now", "options", "postponed", "profile", "rng", "router", "secrets",
-        "shutdown_hooks", "timers", "zones",
+        "is_jetstream_ended", "lines", "logs", "now", "options", "postponed", "profile", "receipts", "rng", "router",
+        "secrets", "shutdown_hooks", "timers", "zones",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0913, PLR0915, PLR0917 - one argument and one statement per shared component
@@ -117,6 +118,7 @@ class Engine:
         self.is_jetstream_ended = False
         """Whether JetStream has shut down although the options enable it."""
         self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, self.backlog)
+        self.receipts = Receipts(self.timers, self.router.fsyncs)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
         self.router.describe_client = self.audit.client_json_for_peers

@@ -550,7 +550,8 @@ class Replica:
         """Filter out of a ``Deliver`` entry any messages that the stream removed after the entry was proposed."""
         store = self.stream.store
         if isinstance(entry, Deliver) and not store.holds_all(entry.seqs):
-            return Deliver([seq for seq in entry.seqs if seq in store], entry.timestamp, entry.revision)
+            seqs = [seq for seq in entry.seqs if seq in store]
+            return Deliver(seqs, entry.timestamp, entry.revision, entry.rules, entry.repeats)
         return entry
 
     def _index_consumer(self, consumer: Consumer) -> None:
@@ -705,6 +706,7 @@ class Replica:
         store = self.stream.store
         assert consumer.delivered.stream_seq <= max(store.last_seq, consumer.next_seq - 1)
         assert all(store.get(seq) is not None for seq, _ in consumer.pending.items())
+        assert all(seq in store for seq in consumer.unconfirmed)
         assert consumer.name in self._strayed or not self._has_unacked_outside_filters(consumer)
         expected = len(consumer.first) + count_matching_from(
             store, consumer.filters, consumer.next_seq, use_tally=False

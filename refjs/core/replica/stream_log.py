@@ -16,7 +16,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.core.consumer.entries import Deliver
+from refjs.core.consumer.entries import ConfirmSent, Deliver
 from refjs.core.replica.damaged_state import drop_lost_references, recount_consumer_pending
 from refjs.core.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
 from refjs.core.replica.erasure import erase_stray_records, mark_for_erasure
@@ -236,7 +236,7 @@ class StreamLog(Log[GroupEntry]):
             set_entry_location(entry, segments.append(index, mark + self._codec.encode(entry)))
         self._committed.append((index, entry))
         if isinstance(entry, ForConsumer):
-            self.has_promised = self.has_promised or not isinstance(entry.entry, Deliver)
+            self.has_promised = self.has_promised or not isinstance(entry.entry, (Deliver, ConfirmSent))
         elif self.replica.stream.config.persist_mode is not PersistMode.ASYNC or not isinstance(
             entry, (Publish, Publishes)
         ):

@@ -32,7 +32,10 @@ Below this level, TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reas
 RULES_10: Final = 10
 """A delete marker clears the last message ID (STR-EXP-006). Copied and skipped messages end schedules (STR-SCH-010)."""
 RULES_11: Final = 11
-"""The level of 0.6.0."""
+"""A delivery that no ack wait would repeat awaits a confirmation (CON-DLV-011).
+
+An ack under the policy ``all`` keeps the ack floor below every unacknowledged delivery (CON-ACK-004).
+"""
 
 REQUIRED_RULES: Final = RULES_10
 """The level that every server of a cluster can follow. An entry above it needs ``ClusterView.rules``."""

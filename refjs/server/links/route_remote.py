@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, Protocol, final
 
 from refjs.core.cluster.frames import encode_handshake_error
-from refjs.core.cluster.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
+from refjs.core.cluster.hello import NOT_REFJS_TEXT, Hello
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.layers.tls import TlsConfigError, client_context
@@ -41,6 +41,9 @@ class RouteKeeper(RouteCluster, Protocol):
 
     def has_route_to(self, server_id: str) -> bool:
         """Return whether a route to the given server already exists."""
+
+    def find_incompatibility(self, theirs: Hello) -> str:
+        """Return why the server that sent ``theirs`` cannot join this cluster, or an empty string if it can."""
 
     def has_no_routes(self) -> bool:
         """Return whether this server has no route at all."""
@@ -147,7 +150,7 @@ class RouteRemote:
         if theirs.server_id == ours.server_id:
             self._keeper.log.write(Level.DEBUG, f"Detected route to self, ignoring {host_port_of(self.url)}")
             return False
-        reason = incompatibility_reason(ours, theirs)
+        reason = self._keeper.find_incompatibility(theirs)
         if reason:
             route.send(encode_handshake_error(reason))
             raise ConnectionRefusedError(reason + _OR_FOR_CLIENTS if reason == NOT_REFJS_TEXT else reason)

@@ -81,6 +81,8 @@ class _ConsumerModel:
         """Apply a log entry. Entry types that do not affect unacknowledged messages are ignored."""
         match entry:
             case Deliver() if entry.revision == self._revision:
+                for known in [self.unacked[seq] for seq in entry.repeats or [] if seq in self.unacked]:
+                    known.until = None  # The ack wait starts again, unless the client has responded meanwhile.
                 for seq in entry.seqs:
                     self._record_delivery(seq, entry.timestamp)
             case Acknowledge() | Terminate() if self._config.ack_policy is AckPolicy.ALL:

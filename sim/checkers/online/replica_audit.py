@@ -287,6 +287,7 @@ def _comparable_consumer_fields(consumer: Consumer) -> Facts:
         "redelivery queue": tuple(consumer.pending.iter_redelivery_queue()),
         "delivery counts": tuple(sorted(consumer.deliveries.items())),
         "messages at max_deliver": tuple(sorted(consumer.exhausted)),
+        "unconfirmed deliveries": tuple([(seq, each.consumer_seq) for seq, each in consumer.unconfirmed.items()]),
     }
 
 

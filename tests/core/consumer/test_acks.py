@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from refjs.core.consumer.consumer import Consumer, Start
-from refjs.core.consumer.entries import Acknowledge, AdvanceTime, ExhaustDeliveries, InProgress, Nak, Requeue
+from refjs.core.consumer.entries import Acknowledge, AdvanceTime, ExhaustDeliveries, InProgress, Nak, Requeue, Terminate
 from refjs.core.types.config import AckPolicy, ConsumerConfig
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.rules_level import RULES_10, RULES_11
 from refjs.core.types.units import SECOND, Seq
 from tests.core.consumer.test_reset import consumer_at, deliver
 
@@ -83,3 +87,39 @@ def test_redeliveries_after_nak_are_ordered_by_due_time() -> None:
     assert consumer.next_deadline() is None
     assert deliver(consumer, 3) == [(3, 5, 2)]
     assert due(consumer) == [1, 2, 4]
+
+
+@pytest.mark.req("CON-ACK-004")
+@pytest.mark.parametrize(("rules", "left"), [(RULES_11, []), (RULES_10, [3])])
+def test_ack_all_for_a_removed_redelivery_leaves_later_acks_valid(rules: int, left: list[Seq]) -> None:
+    """An entry of an earlier level keeps its outcome: it raises the ack floor above the delivery of message 3."""
+    consumer = Consumer("C", ConsumerConfig(name="C", ack_policy=AckPolicy.ALL), 0, Start(1, 10, []))
+    deliver(consumer, 1, 2, 3)
+    deliver(consumer, 2)
+    consumer.removed(StoredMessage(2, 0, b"s", 0, b""), 0)
+    for seq, consumer_seq in ((2, 4), (3, 3)):
+        consumer.apply(Acknowledge(seq, consumer_seq, SECOND, rules))
+    assert consumer.unacked_seqs() == left
+
+
+@pytest.mark.req("CON-ACK-004")
+@pytest.mark.parametrize("policy", [AckPolicy.ALL, AckPolicy.FLOW_CONTROL])
+def test_ack_all_of_any_real_delivery_settles_every_message_up_to_it(policy: AckPolicy) -> None:
+    """Deliveries, redeliveries, removals and acks come in any order, and no ack is ever ignored (C6)."""
+    for seed in range(300):
+        rng, made = Random(seed), list[tuple[Seq, Seq]]()
+        consumer = Consumer("C", ConsumerConfig(name="C", ack_policy=policy), 0, Start(1, 100, []))
+        for step in rng.choices(["new", "again", "remove", "exhaust", "ack"], [5, 3, 2, 1, 3], k=25):
+            pending = [seq for seq, _ in consumer.pending.items()]
+            if step == "new" or not pending:
+                made += [each[:2] for each in deliver(consumer, consumer.next_seq)]
+            elif step == "again":
+                made += [each[:2] for each in deliver(consumer, rng.choice(pending))]
+            elif step == "remove":
+                consumer.removed(StoredMessage(rng.choice(pending), 0, b"s", 0, b""), 0)
+            elif step == "exhaust":
+                consumer.apply(ExhaustDeliveries(rng.choice(pending), 0))
+            else:
+                seq, consumer_seq = rng.choice(made)
+                consumer.apply(rng.choice([Acknowledge, Terminate])(seq, consumer_seq, SECOND, RULES_11))
+                assert [each for each in pending if each <= seq and each in consumer.pending] == [], seed

@@ -18,6 +18,8 @@ from sim.world.setup import Setup
 EXEMPT: Final[dict[str, Exemption]] = {
     "standalone": STANDALONE,
     "power_cuts": SHORT_RUN,
+    "deliveries": SHORT_RUN,
+    "deliveries_standalone": STANDALONE,
     "raft_fuzz": SHORT_RUN,
     "leaf_clusters": dict.fromkeys(PROPERTY_IDS, "the servers run without JetStream"),
 }

@@ -11,6 +11,7 @@ from refjs.core.consumer.entries import Acknowledge, ConsumerEntry, InProgress, 
 from refjs.core.engine.router import Router
 from refjs.core.jetstream.consumers.reply_subjects import AckPosition, parse_clamped_number
 from refjs.core.replica.outcomes import GroupOutcome
+from refjs.core.types.rules_level import LATEST_RULES, RulesLevel
 from refjs.core.types.units import Nanos, Subject
 from refjs.core.wire import headers
 
@@ -54,18 +55,20 @@ def is_ack_or_term(payload: bytes) -> bool:
     return is_plain_ack(payload) or payload.startswith(TERM)
 
 
-def ack_payload_to_log_entry(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
+def ack_payload_to_log_entry(
+    payload: bytes, position: AckPosition, timestamp: Nanos, rules: RulesLevel = LATEST_RULES
+) -> Ack:
     """Convert an ack payload to a consumer log entry. An unknown ack payload produces no log entry (CON-ACK-001)."""
     if is_plain_ack(payload):
-        return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp))
+        return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp, rules))
     if payload.startswith(NEXT):
-        return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp), next_=True)
+        return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp, rules), next_=True)
     if payload.startswith(NAK):
         return Ack(Nak(position.seq, decode_nak_delay(payload[len(NAK) :]), timestamp))
     if payload == PROGRESS:
         return Ack(InProgress(position.seq, timestamp))
     if payload.startswith(TERM):
-        return Ack(Terminate(position.seq, position.consumer_seq, timestamp))
+        return Ack(Terminate(position.seq, position.consumer_seq, timestamp, rules))
     return Ack(None)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final
@@ -16,6 +16,7 @@ from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
     AdvanceTime,
+    ConfirmSent,
     ConsumerEntry,
     Deliver,
     ExhaustDeliveries,
@@ -50,6 +51,7 @@ from refjs.core.jetstream.consumers.reply_subjects import (
     v1_prefix,
     v2_prefix,
 )
+from refjs.core.jetstream.consumers.sent_deliveries import SentDeliveries, needs_receipts
 from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica
@@ -57,6 +59,7 @@ from refjs.core.storage.body_store import LostBodyError
 from refjs.core.types.config import AckPolicy, ReplayPolicy
 from refjs.core.types.message import LostMessage, Message, StoredMessage
 from refjs.core.types.records import ConsumerInfo, GroupInfo
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_11
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -167,6 +170,8 @@ class ConsumerHost(Worker):
             if consumer.config.deliver_subject
             else PullRequests(engine, account, group.name, consumer, self._changes)
         )
+        self.service.repeats = OrderedDict()
+        self.sent = SentDeliveries(engine, consumer, self.service.repeats, self._propose, self._retry_deliveries)
         self._ack_prefix = outgoing_prefix(ACK, engine.options, account.name, group.name, self.name)
         self._numbers_at = len(v1_prefix(ACK, group.name, self.name))
         self._timer = Timer(self._delete_if_inactive_or_wake)
@@ -257,6 +262,7 @@ class ConsumerHost(Worker):
         if decision is not None:
             for index in range(len(decision.messages)):
                 self.service.give_back(decision, index)
+        self.sent.stop()
         self.service.close(reason)
         self._end_status = headers.build(b"409 %b" % reason.encode(), [])
         self.engine.timers.set(self._timer, None)
@@ -305,7 +311,7 @@ class ConsumerHost(Worker):
             elif not acks.is_ack_or_term(payload):
                 self._confirm(reply)
             return True
-        ack = acks.ack_payload_to_log_entry(payload, index, self.group.timestamp())
+        ack = acks.ack_payload_to_log_entry(payload, index, self.group.timestamp(), self.engine.cluster_view.rules)
         if ack.entry is None:
             self._confirm(reply)
         else:
@@ -416,7 +422,10 @@ class ConsumerHost(Worker):
         """Return whether an unfinished removal may take a message that this consumer could deliver (STR-LIM-015)."""
         end, consumer = self.group.gate.end, self.consumer
         return end > 0 and (
-            consumer.next_seq < end or len(consumer.first) > 0 or 0 < consumer.pending.lowest_stream_seq() < end
+            consumer.next_seq < end
+            or len(consumer.first) > 0
+            or len(self.service.repeats) > 0
+            or 0 < consumer.pending.lowest_stream_seq() < end
         )
 
     def _receive_flow_control_reply(self, message: Message) -> bool:
@@ -424,7 +433,8 @@ class ConsumerHost(Worker):
         if isinstance(service, PushDelivery) and service.handle_flow_control_reply(message.subject):
             index = acks.parse_flow_control_ack(message.headers())
             if index is not None and self.consumer.config.ack_policy is AckPolicy.FLOW_CONTROL:
-                self._propose(Acknowledge(index.seq, index.consumer_seq, self.group.timestamp()))
+                rules = self.engine.cluster_view.rules
+                self._propose(Acknowledge(index.seq, index.consumer_seq, self.group.timestamp(), rules))
             self.wake()
         return True
 
@@ -447,6 +457,10 @@ class ConsumerHost(Worker):
         """Schedule a search for deliverable messages at the end of this event loop turn, even if no message is new."""
         self._changes.anything = True
         self.engine.wake(self)
+
+    def _retry_deliveries(self) -> None:
+        self._changes.retry = True
+        self.wake()
 
     def work(self) -> None:
         """Deliver the messages that clients are waiting for, and set the timer for the next deadline."""
@@ -479,8 +493,11 @@ class ConsumerHost(Worker):
         """Decide which messages and statuses to send now."""
         if self._pause.end_if_expired(self.engine.now):
             self._changes.retry = True
-        store = self.group.replica.stream.store
-        decision = self.service.decide(DeliveryOrder(self.consumer, store, self.engine.now, self._pace))
+        store, repeats = self.group.replica.stream.store, self.service.repeats
+        if repeats:
+            self.sent.drop_stale_repeats()
+        order = DeliveryOrder(self.consumer, store, self.engine.now, self._pace, repeats or None)
+        decision = self.service.decide(order)
         self._changes.clear_events(store.last_seq)
         return decision
 
@@ -500,13 +517,19 @@ class ConsumerHost(Worker):
             self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
         if decision.messages:
             self._in_flight = decision
-            seqs = [message.seq for message in decision.messages]
-            self._propose(Deliver(seqs, self.group.timestamp(), self.consumer.revision))
+            self._propose(self._make_deliver_entry([message.seq for message in decision.messages], order.repeated))
         else:
             self._send_post_delivery_statuses(decision)
             self._skip_filtered_messages(order.scanned, dismissed=decision.dismissed)
         if decision.put_back:
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
+
+    def _make_deliver_entry(self, seqs: list[Seq], repeated: int) -> Deliver:
+        consumer, timestamp = self.consumer, self.group.timestamp()
+        if repeated:
+            return Deliver(seqs[repeated:], timestamp, consumer.revision, RULES_11, seqs[:repeated])
+        awaits_receipt = needs_receipts(self.engine, self.group.replica.stream.config, consumer.config)
+        return Deliver(seqs, timestamp, consumer.revision, RULES_11 if awaits_receipt else ORIGINAL_RULES)
 
     def _skip_filtered_messages(self, scanned: Seq, *, dismissed: bool) -> None:
         """Advance a consumer with no deliveries past the messages that its filters exclude (CON-POS-014)."""
@@ -537,6 +560,10 @@ class ConsumerHost(Worker):
 
     def applied(self, entry: ConsumerEntry, outcome: Applied) -> None:
         """Send the messages and advisories that result from an applied log entry, and schedule further deliveries."""
+        if isinstance(entry, ConfirmSent):
+            self.sent.on_confirmation_applied()
+            self._set_timer()  # An ack wait may have ended meanwhile.
+            return
         for seq in outcome.exhausted:
             self.group.advisories.max_deliver(self.name, seq, self.consumer.deliveries[seq])
         abandoned = outcome.at_limit if outcome.at_limit and self.engine.profile.exhausts_on_timeout else ()
@@ -548,6 +575,7 @@ class ConsumerHost(Worker):
             for seq in abandoned:
                 self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
         elif isinstance(entry, Reset):
+            self.sent.start_over()
             self.service.scanned = 0
             self._searches = True
         if retries and (requeued or isinstance(entry, Nak)):
@@ -564,7 +592,7 @@ class ConsumerHost(Worker):
 
     def _has_nothing_left_to_pull(self) -> bool:
         """Return whether a pull consumer needs no further delivery pass after all its planned messages were sent."""
-        if self._watched or self._changes.anything or self._changes.retry:
+        if self._watched or self._changes.anything or self._changes.retry or self.service.repeats:
             return False
         # Heartbeats report how far the stream has been searched, so even a message on another subject needs a pass.
         is_searched = self._changes.last_seq == self.group.replica.stream.store.last_seq
@@ -587,6 +615,8 @@ class ConsumerHost(Worker):
                 self.service.give_back(decision, index)
         assert len(stored) == len(deliveries), "the committed deliveries must follow the planned order"
         self.service.send(stored, outgoing)
+        if deliveries and self.consumer.unconfirmed:
+            self.sent.record_sent(self.account, deliveries, decision.targets)
         self._send_post_delivery_statuses(decision)
 
     def _build_message(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> Message:

@@ -8,6 +8,7 @@ messages.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import OrderedDict
 from typing import Final, TypeAlias, final
 
 from refjs.core.consumer.consumer import Applied, Consumer
@@ -161,6 +162,9 @@ class DeliveryService(ABC):
 
     Idle heartbeats report this sequence to the client (CON-PUL-010).
     """
+
+    repeats: OrderedDict[Seq, None]
+    """The unconfirmed deliveries that must be sent again, oldest first (CON-DLV-011)."""
 
     @abstractmethod
     def decide(self, order: DeliveryOrder) -> Decision:

@@ -6,6 +6,7 @@ selected messages as one ``Deliver`` log entry.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, final
 
 from refjs.core.consumer.consumer import Consumer
@@ -81,7 +82,16 @@ class ReplayPace:
 class DeliveryOrder:
     """A cursor over the messages that a consumer can deliver now. The cursor is empty while the consumer is paused."""
 
-    def __init__(self, consumer: Consumer, store: MessageStore, now: Nanos, pace: ReplayPace | None = None) -> None:
+    def __init__(
+        self,
+        consumer: Consumer,
+        store: MessageStore,
+        now: Nanos,
+        pace: ReplayPace | None = None,
+        repeats: Iterable[Seq] | None = None,
+    ) -> None:
+        """``repeats`` lists the unconfirmed deliveries that precede all others (CON-DLV-011)."""
+        self._repeats = None if repeats is None else iter(repeats)
         self.consumer = consumer
         self.store = store
         self.now = now
@@ -95,6 +105,8 @@ class DeliveryOrder:
         self._seq: Seq = consumer.next_seq
         self._new = 0
         self._taken = 0
+        self.repeated = 0
+        """The number of repeated deliveries at the start of the batch."""
         self._candidate: StoredMessage | None = None
         self._is_new = False
         self._takes_runs = pace is None and not consumer.first
@@ -168,8 +180,11 @@ class DeliveryOrder:
         """Add the message that ``peek`` returned to the batch."""
         if self._is_new and self._pace is not None and self._candidate is not None:
             self._pace.sent(self._candidate, self.consumer.num_pending - self._new)
+        if self._repeats is None:
+            self._taken += 1
+        else:
+            self.repeated += 1
         self._candidate = None
-        self._taken += 1
 
     def max_run_length(self) -> int:
         """Return how many messages ``take_run`` may take now, or 0. Call it directly after ``take``."""
@@ -205,8 +220,11 @@ class DeliveryOrder:
         message, consumer = self._candidate, self.consumer
         assert message is not None
         count = 1 if self._is_new else consumer.deliveries.get(message.seq, 1) + 1
-        consumer_seq = consumer.delivered.consumer_seq + self._taken + 1
-        return len(b"%d.%d.%d.%d.%d" % (count, message.seq, consumer_seq, message.ts, consumer.num_pending - self._new))
+        consumer_seq, pending = consumer.delivered.consumer_seq + self._taken + 1, consumer.num_pending - self._new
+        if (repeated := consumer.unconfirmed.get(message.seq)) is not None:
+            count, consumer_seq = repeated.deliveries, repeated.consumer_seq
+            pending += len(consumer.unconfirmed)  # An upper bound is enough for such a rare delivery.
+        return len(b"%d.%d.%d.%d.%d" % (count, message.seq, consumer_seq, message.ts, pending))
 
     def pending_and_unacked_counts(self) -> tuple[int, int]:
         """Return the numbers of undelivered and unacknowledged messages for the ``overflow`` policy (CON-PRI-002).
@@ -221,7 +239,15 @@ class DeliveryOrder:
         return consumer.num_pending - new + (not self._is_new), acks
 
     def _pop_next_redelivery(self) -> StoredMessage | None:
+        unconfirmed = self.consumer.unconfirmed
+        if self._repeats is not None:
+            for seq in self._repeats:
+                if seq in unconfirmed:
+                    return self.store.get(seq)
+            self._repeats = None
         for seq in self._due:
+            if seq in unconfirmed:
+                continue
             if self.consumer.is_exhausted(seq):
                 self.exhausted.append(seq)
                 continue

@@ -171,7 +171,7 @@ class PullRequests(DeliveryService):
         available, a ``no_wait`` request is rejected when earlier requests are already waiting for more messages than
         that.
         """
-        there = self._consumer.num_pending + self._consumer.pending.redelivery_queue_length()
+        there = self._consumer.num_pending + self._consumer.pending.redelivery_queue_length() + len(self.repeats)
         if self._queue.wanted > there > 0:
             self._waiting.drop_requests_without_interest()
         if there:
