@@ -17,6 +17,7 @@ from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import redact_url, redacted_target_name
 from refjs.conform.releases import resolve_to_patch_release
 from refjs.conform.run import LinkFactory, Report, run, with_deviations_as_failures
+from refjs.conform.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.survey import Survey, run_basic_vectors
 from refjs.conform.vector import VectorError
 from refjs.core.types.profile import DEFAULT
@@ -57,8 +58,8 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
     A vector that differs from nats-server only in ways that no official client acts on, such as the wording of an
     error, gets the verdict ``deviates``. With ``strict``, it gets the verdict ``failed``.
 
-    Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector file is invalid, no vector
-    is selected, or the release is unknown.
+    Raises ``TargetError`` if the server is unreachable, or has a stream that would store the messages of the tests.
+    Raises ``VectorError`` if a vector file is invalid, no vector is selected, or the release is unknown.
     """
     if url is None and start is None:
         raise TargetError("Pass the server's URL, or a command that starts it.")
@@ -68,8 +69,20 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
     entries = corpus.choose(corpus.load_vectors(files), globs, rules)
     if not entries:
         raise VectorError(f"No vector matches {' '.join([*globs, *rules])}.")
-    report = check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
+    shared = list_shared_servers([url], start)
+    for each in shared:
+        refuse_capturing_streams(each)
+    try:
+        report = check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
+    except KeyboardInterrupt:
+        delete_own_streams(shared)
+        raise
     return with_deviations_as_failures(report, baseline) if strict else report
+
+
+def list_shared_servers(urls: Iterable[str | None], start: str | None) -> list[str]:
+    """Return the URLs of the servers that the user runs, as opposed to those that the suite starts or embeds."""
+    return [] if start else [url for url in urls if url and url.partition(":")[0] != IN_PROCESS]
 
 
 def check_server(  # noqa: PLR0913 (many independent options)

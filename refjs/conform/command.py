@@ -10,8 +10,9 @@ import json
 import shlex
 import signal
 import sys
-from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -19,7 +20,14 @@ from typing import Any, Final, NoReturn
 from rich.console import Console
 
 from refjs.conform import corpus, report
-from refjs.conform.check_server import IN_PROCESS, check_server, detect_server_levels, open_target_server
+from refjs.conform.check_server import (
+    IN_PROCESS,
+    check_server,
+    detect_server_levels,
+    list_shared_servers,
+    open_target_server,
+)
+from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.flags import (
     BADGE_HELP,
     EXIT_CODES,
@@ -54,6 +62,7 @@ from refjs.conform.reports.output import (
 from refjs.conform.reports.results import Results
 from refjs.conform.run import LOST, Report, Verdict, probe_version_and_features
 from refjs.conform.selection import Selection
+from refjs.conform.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
@@ -86,7 +95,7 @@ _RUN_EXIT_CODES: Final = {
     **SERVER_EXIT_CODES,
     INTERNAL_ERROR: "refjs had an internal error; the reports hold the results so far",
     6: "inconclusive: no vector failed, but too few could run",
-    130: "interrupted by Ctrl-C or, with --start, by SIGTERM; no report is written",
+    130: "interrupted by Ctrl-C or SIGTERM; no report is written",
 }
 _RUN_EXAMPLES: Final = (
     "conform run -s nats://127.0.0.1:4222",
@@ -267,15 +276,16 @@ def run(
         "hunt": hunting_command.run,
         **(more or {}),
     }
-    if any(getattr(args, name, None) for name in ("start", "control")):
-        # Treat SIGTERM like Ctrl-C, so that any server that this command started is stopped.
+    if threading.current_thread() is threading.main_thread():
+        # Treat SIGTERM like Ctrl-C, so that this command stops its servers and deletes its streams.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         prints_json = args.json in (True, STANDARD_OUTPUT)
         for wanted in ("junit", "html", "write_baseline", "markdown", "badge"):
             _check_output_writable(getattr(args, wanted, None))
         _check_output_writable(None if prints_json else args.json or None)
-        return commands[args.conform_command](args, make_console(stderr=prints_json))
+        with _protecting_shared_servers(args):
+            return commands[args.conform_command](args, make_console(stderr=prints_json))
     except (VectorError, UsageError, TraceError, BaselineError) as error:
         return _print_error_and_return_exit_code(str(error), WRONG_USAGE)
     except TargetError as error:
@@ -293,6 +303,21 @@ def run(
         return _print_error_and_return_exit_code(
             secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
         )
+
+
+@contextmanager
+def _protecting_shared_servers(args: argparse.Namespace) -> Iterator[None]:
+    """Check that the tests cannot touch the streams of the user's servers, and delete their own streams afterwards."""
+    urls = [args.url] if args.conform_command in ("run", "trace", "hunt") and not getattr(args, "list", False) else []
+    if args.conform_command == "compare":
+        urls = [_split_name_and_url(argument)[1] for argument in (*args.servers, *args.urls)]
+    shared = list_shared_servers(urls, getattr(args, "start", None))
+    for url in shared:
+        refuse_capturing_streams(url)
+    try:
+        yield
+    finally:
+        delete_own_streams(shared)
 
 
 def _check_output_writable(path: Path | None) -> None:
@@ -467,9 +492,9 @@ def _compare_servers(args: argparse.Namespace, console: Console) -> int:
         name, url = target
         return check_server(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
 
-    with Progress("Running vectors", len(entries) * len(targets)) as progress, ThreadPoolExecutor(len(targets)) as pool:
+    with Progress("Running vectors", len(entries) * len(targets)) as progress:
         # Test all servers in parallel threads, because vectors spend most of their time waiting.
-        reports = list(pool.map(run_on, targets))
+        [reports] = map_groups_concurrently(run_on, [(targets, len(targets))])
     if args.json:
         print_json([report.report_to_json(each) for each in reports])
     console.print(report.server_comparison_table(reports))

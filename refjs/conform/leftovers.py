@@ -6,12 +6,13 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from refjs.conform.interpreter import VectorRun
+from refjs.conform.interpreter import TIMEOUT, VectorRun
 from refjs.conform.link import Link, TargetError
 from refjs.conform.vector import Connect, Message, Request, Vector
+from refjs.core.types.units import Nanos
 
 _API: Final = "$JS.API.STREAM."
-_MOST_PAGES: Final = 100
+MOST_PAGES: Final = 100
 _NAMES: Final = Message(json={"total": {"$type": "int"}, "streams": {"$as": "names"}})
 
 
@@ -22,15 +23,15 @@ def delete_leftover_streams(connect: Callable[[], Link], tokens: Collection[str]
     """
     names = _list_leftover_streams(connect, tokens)
     if names:
-        _send_requests(connect, [Request(subject=f"{_API}DELETE.{name}") for name in names])
+        send_requests(connect, [Request(subject=f"{_API}DELETE.{name}") for name in names])
         return _list_leftover_streams(connect, tokens)
     return names
 
 
 def _list_leftover_streams(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
     names: dict[str, None] = {}
-    for _ in range(_MOST_PAGES):
-        asked = _send_requests(connect, [Request(subject=f"{_API}NAMES", json={"offset": len(names)}, expect=_NAMES)])
+    for _ in range(MOST_PAGES):
+        asked = send_requests(connect, [Request(subject=f"{_API}NAMES", json={"offset": len(names)}, expect=_NAMES)])
         if asked.failures:
             return None
         page, known = asked.scope.get("names"), len(names)
@@ -42,9 +43,10 @@ def _list_leftover_streams(connect: Callable[[], Link], tokens: Collection[str])
     return [name for name in ours if name.isprintable() and not {*name} & {*" {}"}]
 
 
-def _send_requests(connect: Callable[[], Link], requests: Sequence[Request]) -> VectorRun:
+def send_requests(connect: Callable[[], Link], requests: Sequence[Request], timeout: Nanos = TIMEOUT) -> VectorRun:
+    """Send the requests on a new connection, and return the run with its failures and variables."""
     link = connect()
-    asking = VectorRun(link, {"u": f"sweep{link.now()}"})
+    asking = VectorRun(link, {"u": f"sweep{link.now()}"}, timeout)
     try:
         asking.run(Vector(id="", title="", requirements=[], steps=[Connect(), *requests]))
     finally:

@@ -10,7 +10,9 @@ import json
 import selectors
 import socket
 import ssl
+import threading
 import time
+import weakref
 from collections.abc import Mapping
 from itertools import cycle
 from typing import Final, NamedTuple, Protocol, final
@@ -31,6 +33,8 @@ The ``hunt`` command looks for the prefix to detect a server crash.
 """
 NOT_CHECKED: Final = "not run: the vector needs "
 """The start of the skip reason for a vector that needs more control over the server than a link provides."""
+_LINKS: Final[weakref.WeakSet[SocketLink]] = weakref.WeakSet()
+_LINKS_LOCK: Final = threading.Lock()
 
 
 class Arrival(NamedTuple):
@@ -107,6 +111,14 @@ class SocketLink(Link):
         """The INFO lines that ``open`` had to read, which ``arrivals`` has not returned yet."""
         self._sockets: dict[str, socket.socket] = {}
         self._selector = selectors.DefaultSelector()
+        self._is_cut_off = False
+        with _LINKS_LOCK:
+            _LINKS.add(self)
+
+    def cut_off(self) -> bool:
+        """Discard everything that is sent from now on. Return whether the link was still in use."""
+        was_in_use, self._is_cut_off = bool(self._sockets) and not self._is_cut_off, True
+        return was_in_use
 
     def credentials(self, conn: str, /) -> Mapping[str, str]:
         return {**self.login, "sig": self._signatures[conn]} if conn in self._signatures else self.login
@@ -163,7 +175,7 @@ class SocketLink(Link):
 
     def send(self, conn: str, data: bytes) -> None:
         sock = self._sockets.get(conn)
-        if sock is None:
+        if sock is None or self._is_cut_off:
             return
         try:
             sock.sendall(data)
@@ -216,6 +228,12 @@ class SocketLink(Link):
         for conn in list(self._sockets):
             self.close(conn)
         self._selector.close()
+
+
+def cut_off_all_links() -> bool:
+    """Keep the tests that still run in other threads from sending anything. Return whether there were any."""
+    with _LINKS_LOCK:
+        return sum(link.cut_off() for link in _LINKS) > 0
 
 
 def _parse_nonce(greeting: bytes) -> bytes:

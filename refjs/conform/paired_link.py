@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 import selectors
-from collections.abc import Mapping
+import string
+from collections.abc import Iterator, Mapping
+from itertools import count
 from typing import Final, final
 
 from refjs.conform.link import Arrival, Link, SocketLink
@@ -13,6 +16,11 @@ from refjs.core.types.units import SECOND, Nanos
 ON_CANDIDATE: Final = "x0"
 ON_CONTROL: Final = "x1"
 """The beginnings of the names of connections, which are also those of a trace's name prefix."""
+_DIGITS: Final = string.digits + string.ascii_lowercase
+_PLACES: Final = 4
+_VALUES: Final = len(_DIGITS) ** _PLACES
+_SOURCES: Final[dict[int, tuple[int, Iterator[int]]]] = {}
+"""A random tag and a counter for each process ID. The tag lets a process find its streams without a list of them."""
 
 
 def generate_name_prefix(*, on_control: bool = False) -> str:
@@ -20,7 +28,18 @@ def generate_name_prefix(*, on_control: bool = False) -> str:
 
     The new prefix has the same length and sort order as the prefix that is used when the trace is played on refjs.
     """
-    return f"{ON_CONTROL if on_control else ON_CANDIDATE}{secrets.token_hex(4)}"
+    tag, numbers = _SOURCES.setdefault(os.getpid(), (secrets.randbelow(_VALUES), count()))
+    return f"{ON_CONTROL if on_control else ON_CANDIDATE}{_format_number(tag)}{_format_number(next(numbers))}"
+
+
+def list_name_prefix_starts() -> set[str]:
+    """Return the beginnings that identify all name prefixes of this process, or nothing if it has generated none."""
+    source = _SOURCES.get(os.getpid())
+    return set() if source is None else {side + _format_number(source[0]) for side in (ON_CANDIDATE, ON_CONTROL)}
+
+
+def _format_number(number: int) -> str:
+    return "".join(_DIGITS[number // len(_DIGITS) ** place % len(_DIGITS)] for place in reversed(range(_PLACES)))
 
 
 @final

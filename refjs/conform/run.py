@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import field, replace
@@ -47,6 +48,8 @@ _CHANCE_MAX: Final = 10
 A small number of failures may be caused by races instead of bugs.
 """
 _ALPHABET: Final = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789"
+_ISSUED: Final[deque[str]] = deque(maxlen=100_000)
+"""The newest name prefixes of this process. Only a run that has not ended needs them."""
 
 LinkFactory: TypeAlias = Callable[[], Link]
 
@@ -116,6 +119,19 @@ def derive_unique_name_prefix(text: str) -> str:
     """Derive from ``text`` the eight-character name prefix that replaces ``{{u}}`` in a vector."""
     digest = hashlib.sha256(text.encode()).digest()
     return "".join(_ALPHABET[byte % len(_ALPHABET)] for byte in digest[:TOKEN_LENGTH])
+
+
+def issue_token(salt: str, vector: Vector) -> str:
+    """Return the name prefix for a run of ``vector``, and remember it in case the run cannot delete its streams."""
+    token = derive_unique_name_prefix(salt)
+    if "jetstream" in vector.features:
+        _ISSUED.append(token)
+    return token
+
+
+def take_issued_tokens() -> set[str]:
+    """Return the name prefixes that ``issue_token`` has returned since the last call."""
+    return {_ISSUED.pop() for _ in range(len(_ISSUED))}
 
 
 def probe_version_and_features(connect: LinkFactory, release: str | None = None) -> Profile:
@@ -352,7 +368,7 @@ def _run_vector_on_server(
     if reason:
         _close_link(link)
         return Outcome(entry, Verdict.SKIPPED, reason)
-    vector_run = VectorRun(link, {"u": derive_unique_name_prefix(salt)}, timeouts.timeout)
+    vector_run = VectorRun(link, {"u": issue_token(salt, entry.vector)}, timeouts.timeout)
     start = link.now()
     try:
         failure = vector_run.run(tried)

@@ -15,6 +15,7 @@ from refjs.conform.hunting.comparisons import Target
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace, TraceError
 from refjs.support.budget import Budget
+from refjs.support.input_files import read_input_file
 from refjs.support.terminal import Progress
 
 Source: TypeAlias = Callable[[int], Trace]
@@ -70,7 +71,7 @@ def load_state(path: Path, seed: int) -> CampaignState:
     Raises ``TraceError`` if the file is invalid or belongs to a different seed.
     """
     try:
-        state = msgspec.json.decode(path.read_bytes(), type=CampaignState)
+        state = msgspec.json.decode(read_input_file(path), type=CampaignState)
     except FileNotFoundError:
         return CampaignState(seed=seed)
     except (OSError, msgspec.DecodeError) as error:

@@ -39,7 +39,7 @@ from refjs.conform.redaction import Secrets
 from refjs.conform.reports import failures
 from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.run import Outcome, Verdict, derive_unique_name_prefix, probe_version_and_features
+from refjs.conform.run import Outcome, Verdict, issue_token, probe_version_and_features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field
@@ -162,7 +162,7 @@ def _reproduce_vector(test: Mapping[str, Any], url: str | None, start: str | Non
             result = Result.CORRECT if reason.startswith(OTHER_RELEASE) else Result.UNDECIDED
             return Attempt(result, f"The test was skipped: {reason}.")
         link = connect() if pool is None or script.required_server_control is None else pool.connect(script)
-        played = VectorRun(link, {"u": derive_unique_name_prefix(secrets.token_hex(8))})
+        played = VectorRun(link, {"u": issue_token(secrets.token_hex(8), script)})
         try:
             if reason := link.admit(script):
                 return Attempt(Result.UNDECIDED, _NEEDS_START if pool is None else f"The test was {reason}.")

@@ -30,6 +30,7 @@ from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.report import format_count_with_noun
 from refjs.conform.selection import Selection
+from refjs.conform.shared_server import delete_own_streams
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.setup import Account, Setup
@@ -167,8 +168,12 @@ def search(task: Search, out: Connection) -> None:
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C and stops the searches.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    with suppress(ConnectionError):  # The parent has stopped listening.
-        Searcher(task, out.send, receive).run()
+    try:
+        with suppress(ConnectionError):  # The parent has stopped listening.
+            Searcher(task, out.send, receive).run()
+    finally:  # The end of a search cuts its last traces short.
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        delete_own_streams([] if task.command else [task.url])
 
 
 @final
