@@ -136,9 +136,7 @@ class _Parser:
             except ConfigError:
                 if not self._is_secret(token):
                     raise
-                where = f"the value of '{self._keys[-1].text}' on line {token.line}"
-                what = "a variable that is missing or invalid" if token.kind is Kind.VARIABLE else "an invalid number"
-                raise ConfigError(f"{where} is read as {what}: if it is a secret, put it in quotes") from None
+                raise ConfigError(_describe_invalid_secret(token)) from None
             open_key = token.kind is Kind.KEY and token.text != "}"
         return self._top
 
@@ -146,9 +144,9 @@ class _Parser:
         """Return whether ``token`` is the value of a key such as ``password``, and so must not be quoted in errors."""
         if token.kind in _STRUCTURE or not self._keys or not _SECRET_KEY.search(self._keys[-1].text):
             return False
-        return token.kind is not Kind.VARIABLE or self._resolves_or_is_odd(token.text[1:])
+        return token.kind is not Kind.VARIABLE or self._would_reveal_secret(token.text[1:])
 
-    def _resolves_or_is_odd(self, name: str) -> bool:
+    def _would_reveal_secret(self, name: str) -> bool:
         """Return whether an error about the variable would quote its value, or a name that looks like a password."""
         return name in self._environment or _USUAL_VARIABLE.fullmatch(name) is None
 
@@ -214,6 +212,13 @@ class _Parser:
             return parser.parse(f"{_KEY}={self._environment[name]}")[_KEY].content
         except ConfigError as error:
             raise ConfigError(f"{missing} could not be parsed: {error}") from None
+
+
+def _describe_invalid_secret(token: Token) -> str:
+    advice = "if it is a secret, put it in quotes"
+    if token.kind is Kind.VARIABLE:
+        return f"variable reference for '[REDACTED]' on line {token.line} can not be found or parsed: {advice}"
+    return f"Parse error on line {token.line}: the value is an invalid number or date: {advice}"
 
 
 def _parse_scalar(token: Token) -> Content:

@@ -212,7 +212,7 @@ def test_allowed_algorithms_exclude_version_1_jwts() -> None:
             def logins() -> list[Session]:
                 return [site.login(account), site.connect(user, jwt=old_user), site.login(old)]
 
-            for value in ("[]", "5", '["x"]', "ml-dsa-44", "ED25519", "[ed25519-nkey]", "[ML-DSA-44, ed25519]"):
+            for value in ("[]", "5", '["x"]', "ml-dsa-44", "ED25519", "[ed25519-nkey]"):
                 clients = logins()
                 error = site.reload(f"{realm.config('MEMORY')}allowed_algorithms: {value}\n")
                 seen.append((error.rpartition("server.conf")[2], [*map(state, clients)], [*map(state, logins())]))

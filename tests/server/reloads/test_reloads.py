@@ -42,6 +42,7 @@ _NOT_DRAWN: Final = {
         "security.accounts.issuer",
         "security.accounts.token",
     ),
+    "a file with it is refused as unsupported": ("cluster.tls.verify_and_map",),
     "a reload refuses it, but the test cannot make up a value": ("security.callout",),
     "the server does not start with it, or with the URL resolver that uses it": ("cluster.permissions", "resolver.tls"),
 }
