@@ -52,7 +52,8 @@ class SavedLevels(LevelStore[int]):
             self._file.close()
             raise
         self._file.seek(0)
-        head, found = _build_checkpoint_header(model), self._file.readline()
+        head = _build_checkpoint_header(model)
+        found = self._file.readline(len(head))
         if found != head:
             if found:
                 on_progress(f"{path} was saved for another scope or by different code, so the exploration restarts")

@@ -15,6 +15,7 @@ from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urls
 
 from refjs.conform.redaction import JWT, SEED, read_key_file, redact_url, split_urls
 from refjs.core.account.claims import nkey
+from refjs.support.input_files import check_input_file
 
 Address: TypeAlias = tuple[str, int]
 
@@ -178,6 +179,8 @@ def _build_tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
     if "key" in options and "cert" not in options:
         raise TargetError("A TLS key needs its certificate. Pass both --tlscert and --tlskey.")
     try:
+        if options.get("ca"):
+            check_input_file(options["ca"])
         context = ssl.create_default_context(cafile=options.get("ca"))
     except (OSError, ValueError) as error:
         raise TargetError(f"{options.get('ca')}: {_describe_file_error(error, 'a PEM certificate')}.") from error
@@ -185,6 +188,8 @@ def _build_tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if "cert" in options:
         try:
+            for name in options.keys() & {"cert", "key"}:
+                check_input_file(options[name])
             context.load_cert_chain(options["cert"], options.get("key"), password="")
         except (OSError, ValueError) as error:
             wanted = "a PEM certificate with a matching, unencrypted key"

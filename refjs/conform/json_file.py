@@ -10,6 +10,7 @@ from typing import Any, Final
 from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
 from refjs.conform.matching import Json, format_for_report
 from refjs.core.types.saved_text import as_utf8
+from refjs.support.input_files import FileTooLargeError, read_input_file
 
 _MAX_DIGITS: Final = 400
 """The limit on the digits in a number, which still lets a vector send a number that overflows a 64-bit float."""
@@ -22,13 +23,11 @@ class JsonFileError(ValueError):
 def read_file_as_utf8(path: Path) -> bytes:
     """Read a text file and return its content converted to UTF-8."""
     try:
-        with path.open("rb") as file:
-            data = file.read(MAX_FILE_BYTES + 1)
+        return as_utf8(read_input_file(path, MAX_FILE_BYTES))
+    except FileTooLargeError as error:
+        raise JsonFileError(error.strerror) from error
     except OSError as error:
         raise JsonFileError(f"cannot be read: {error.strerror}") from error
-    if len(data) > MAX_FILE_BYTES:
-        raise JsonFileError(f"the file is larger than the limit of {MAX_FILE_BYTES >> 20} MiB")
-    return as_utf8(data)
 
 
 def parse_strict_json(data: bytes, *, unique_keys: bool = True) -> Any:  # noqa: ANN401 (the caller checks the shape)

@@ -12,11 +12,11 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Final, final
 from urllib.parse import unquote, unquote_plus
 
 from refjs.conform.matching import Json
+from refjs.support.input_files import read_input_file
 
 REDACTED: Final = "[REDACTED]"
 SEED: Final = re.compile(r"\bS[UAO][A-Z2-7]{56}\b")
@@ -57,8 +57,7 @@ def split_urls(target: str) -> list[str]:
 
 def read_key_file(path: str) -> str:
     """Return the text of a seed file or a credentials file. Raise ``OSError`` if it cannot be read."""
-    with Path(path.replace("\0", "")).open(encoding="ascii", errors="replace") as file:
-        return file.read(_LONGEST_KEY_FILE)
+    return read_input_file(path.replace("\0", ""), _LONGEST_KEY_FILE).decode("ascii", "replace")
 
 
 def redact_command(command: str) -> str:

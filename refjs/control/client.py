@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol, Self, final
 from refjs.control.fields import ControlError, Json
 from refjs.control.operations import OPERATIONS, ROOT, TOKEN_VARIABLE, Operation
 from refjs.control.remote import Remote
+from refjs.support.input_files import FileTooLargeError, read_input_file
 
 
 class Transport(Protocol):
@@ -50,13 +51,12 @@ def read_snapshot_file(path: str | os.PathLike[str]) -> bytes:
     """Return the content of a snapshot file. Raise ``ControlError`` if the file cannot be read."""
     limit = 384 << 20  # In base64, this fills the largest HTTP request that the server accepts.
     try:
-        with Path(path).open("rb") as file:
-            # A pipe reports no size, so the read is limited too.
-            if os.fstat(file.fileno()).st_size <= limit and len(data := file.read(limit + 1)) <= limit:
-                return data
+        return read_input_file(path, limit)
+    except FileTooLargeError:
+        too_large = f"is larger than {limit >> 20} MiB, which is the limit for a snapshot file"
+        raise ControlError(f"{os.fspath(path)} {too_large}") from None
     except OSError as error:
         raise ControlError(f"cannot read {os.fspath(path)}: {error.strerror}") from None
-    raise ControlError(f"{os.fspath(path)} is larger than {limit >> 20} MiB, which is the limit for a snapshot file")
 
 
 def write_snapshot_file(path: str | os.PathLike[str], reply: Json) -> Json:

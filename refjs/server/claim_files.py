@@ -20,6 +20,7 @@ from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import SECOND
 from refjs.server.machine.syncs import sync_descriptor
 from refjs.server.options import ResolverConfig, ResolverKind
+from refjs.support.input_files import read_input_file
 
 FULL: Final = "jwt store is full"
 _SUFFIX: Final = ".jwt"
@@ -35,7 +36,7 @@ def read_jwt_file(path: Path) -> str:
 
     Raise ``OSError`` if the file cannot be read.
     """
-    text = as_utf8(path.read_bytes()).decode()
+    text = as_utf8(read_input_file(path)).decode()
     decorated = _DECORATED.search(text)
     return decorated[1] if decorated else text.strip()
 

@@ -13,6 +13,7 @@ from traceback import extract_tb
 from types import ModuleType
 from typing import Final, TypeAlias
 
+from refjs.support.input_files import read_input_file
 from sim.plans.plan import BadPlanError
 
 Main: TypeAlias = Callable[[list[str]], object]
@@ -30,7 +31,7 @@ class NotSimulatedError(BadPlanError):
 
 def _parse_python_file(path: Path) -> list[ast.stmt]:
     try:
-        return ast.parse(path.read_bytes()).body
+        return ast.parse(read_input_file(path)).body
     except (OSError, SyntaxError, ValueError, RecursionError, MemoryError):  # Loading the file reports the error.
         return []
 

@@ -19,6 +19,7 @@ import msgspec
 import refjs
 import sim
 from refjs.core.types.units import Nanos
+from refjs.support.input_files import RECORDS_MAX, read_input_file
 from refjs.support.lazy_names import missing_extra_message
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
@@ -91,7 +92,7 @@ def scenario_code_digest(scenario: str) -> str:
     file = file_part_of_name(scenario)
     if file is None:
         return code_digest()
-    return sha256(code_digest().encode() + file.read_bytes()).hexdigest()[:_DIGEST_LENGTH]
+    return sha256(code_digest().encode() + read_input_file(file)).hexdigest()[:_DIGEST_LENGTH]
 
 
 def plan_digest(plan: Plan | None) -> str:
@@ -168,7 +169,7 @@ class Results:
 
 def _read_complete_rows(path: Path) -> tuple[int, list[Row]]:
     """Return the size in bytes of a file's complete lines, and their rows. An incomplete last line is ignored."""
-    data = path.read_bytes()
+    data = read_input_file(path, RECORDS_MAX)
     whole = data[: data.rfind(b"\n") + 1]
     # A file with a single unterminated line that does not start like a row was written by another program.
     if not whole and not data.startswith(_ROW_BEGINS[: len(data)]):

@@ -19,15 +19,16 @@ from rich.console import Console
 
 from refjs import __version__
 from refjs.core.types.saved_text import as_utf8
+from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_input_file
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.headline import describe_failure, describe_result
 from sim.checkers.verdict import CheckResult, Exit, Kind
 from sim.commands.verdict_table import format_result_json, print_headline, print_verdict
-from sim.histories.history import History, load
+from sim.histories.history import History, parse_history
 from sim.histories.records import Began, Record
 from sim.pictures import story
-from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, load_plan, plan_of
+from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, parse_plan_file, plan_of
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.registry import SCENARIOS, scenario_named
 from sim.scenarios.run_checks import check_run
@@ -80,10 +81,13 @@ def _record_result(result: CheckResult, history: History) -> RecordedResult:
 
 def read_plan_or_history(path: Path) -> Kept:
     """Read a plan or a history. Raise ``BadPlanError`` or ``BadHistoryError`` if the file is neither."""
-    if _HISTORY_BEGINS.match(as_utf8(path.read_bytes())):
-        history = load(path)
+    data = read_input_file(path, RECORDS_MAX)
+    if _HISTORY_BEGINS.match(as_utf8(data)):
+        history = parse_history(data, path)
         return Kept(plan_of(history), history.fingerprint(), history)
-    plan = load_plan(path)
+    if len(data) > DOCUMENT_MAX:
+        raise BadPlanError(f"{path} is not a history, and is larger than the {DOCUMENT_MAX >> 20} MiB of a plan")
+    plan = parse_plan_file(data, path)
     return Kept(plan, plan.came_to.history if plan.came_to else "")
 
 

@@ -14,6 +14,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.core.types.rng import Rng
+from refjs.support.input_files import RECORDS_MAX, read_input_file
 from sim.bad_input import BadInputError
 from sim.former_names import current_scenario_name
 from sim.plans.plan import Plan
@@ -64,7 +65,7 @@ class Corpus:
         except BlockingIOError:
             self.close()
             raise BadCorpusError(f"another exploration is writing to {folder}") from None
-        data = path.read_bytes()
+        data = read_input_file(path, RECORDS_MAX)
         whole = data[: data.rfind(b"\n") + 1]
         try:
             for line in whole.splitlines():

@@ -27,6 +27,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 import msgspec
 
 from refjs.support.former_names import find_current_name
+from refjs.support.input_files import read_input_file
 from sim.bad_input import BadInputError
 from sim.plans.actions import Action
 
@@ -165,7 +166,7 @@ def read_patches(path: Path) -> list[Patch]:
     """Read a list of patches from a JSON or YAML file."""
     decode = msgspec.yaml.decode if path.suffix in (".yaml", ".yml") else msgspec.json.decode
     try:
-        return decode(path.read_bytes(), type=list[Patch])
+        return decode(read_input_file(path), type=list[Patch])
     except (OSError, msgspec.MsgspecError) as error:
         raise BadInputError(f"{path} is not a list of patches: {' '.join(str(error).split())}") from error
 

@@ -17,6 +17,7 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
+from refjs.support.input_files import RECORDS_MAX, read_input_file
 from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.mutants.operators import sample_mutants
@@ -167,7 +168,7 @@ def _print_mutant_results(mutants: Sequence[Mutant], results: Iterable[Result], 
 
 def read_results(path: Path, kind: type[T]) -> list[T]:
     """Read a file of JSON lines that may be missing or may end in an incomplete line."""
-    data = path.read_bytes() if path.exists() else b""
+    data = read_input_file(path, RECORDS_MAX) if path.exists() else b""
     try:
         return msgspec.json.Decoder(kind).decode_lines(data[: data.rfind(b"\n") + 1])
     except msgspec.MsgspecError as error:

@@ -15,6 +15,7 @@ from typing import Final, final
 
 from refjs.server.conf.parser import parse_text
 from refjs.server.conf.values import ConfigError, Content, Date, Value
+from refjs.support.input_files import read_input_file
 from refjs.testing.sockets import LOOPBACK
 from sim.bad_input import BadInputError
 from sim.cluster.configuration import OPERATOR
@@ -71,7 +72,7 @@ class Tuning:
 def read_operator_config(path: Path) -> Tuning:
     """Read an operator's configuration file, or raise ``BadInputError`` if it is invalid."""
     try:
-        top = parse_text(path.read_text("utf-8", "replace"), str(path), os.environ)
+        top = parse_text(read_input_file(path).decode(errors="replace"), str(path), os.environ)
     except OSError as error:
         raise BadInputError(f"cannot read the configuration {path}: {error.strerror}") from None
     except ConfigError as error:

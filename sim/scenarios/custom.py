@@ -17,6 +17,7 @@ from traceback import extract_tb
 from types import ModuleType
 from typing import Final, ParamSpec, TypeVar
 
+from refjs.support.input_files import read_input_file
 from sim.app.entry_point import (
     SCRIPT,
     choose_entry_point,
@@ -63,7 +64,7 @@ def load_scenario(name: str, setup: Setup | None = None) -> Scenario:
     if is_entry_point(path, found["name"] or ""):
         return _load_application_scenario(name, path, found["name"], setup)
     try:
-        module = _load_module(path.resolve(), path.read_bytes())
+        module = _load_module(path.resolve(), read_input_file(path))
     except OSError as error:
         raise BadScenarioError(f"cannot read the scenario file {path}: {error.strerror}") from error
     scenario = vars(module).get(found["name"] or "")
@@ -105,7 +106,7 @@ def _load_application_scenario(name: str, path: Path, function: str, setup: Setu
     """Return the scenario for an application. Each run executes the file again, to reset its global variables."""
     from sim.scenarios.application import build_application_scenario  # noqa: PLC0415 - other scenarios do not need asyncio
 
-    main = partial(run_entry_point, path.resolve(), path.read_bytes(), function)
+    main = partial(run_entry_point, path.resolve(), read_input_file(path), function)
     return build_application_scenario(name, lambda: main, str(path.resolve()), setup)
 
 

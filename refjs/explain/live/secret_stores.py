@@ -12,6 +12,7 @@ from refjs.conform.access import TargetError
 from refjs.conform.redaction import JWT, SEED
 from refjs.explain.live.fields import Fields
 from refjs.explain.rules.phrases import backtick, printable
+from refjs.support.input_files import read_input_file
 
 _REFERENCE: Final = re.compile(
     r"(?P<scheme>env|file|op|nsc)://(?P<place>.*)|data:(?P<header>[^,]*),?(?P<data>.*)", re.IGNORECASE | re.DOTALL
@@ -77,8 +78,7 @@ def _decode_data(header: str, data: str, setting: str) -> str:
 
 def _read_file(path: str, setting: str) -> str:
     try:
-        with open(path, encoding="utf-8", errors="replace") as file:  # noqa: PTH123 - the path is text
-            return file.read(_FILE_MAX)
+        return read_input_file(path, _FILE_MAX).decode(errors="replace").replace("\r\n", "\n")
     except (OSError, ValueError) as error:
         # A user may pass the secret itself by mistake.
         name = f"The file for the `{setting}`" if SEED.search(path) or JWT.search(path) else printable(path)

@@ -17,6 +17,7 @@ from refjs.conform.link import CANNOT_CONNECT, Arrival, Link, describe_connectio
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import UnreachableError
+from refjs.support.input_files import check_input_file
 from refjs.support.lazy_names import missing_extra_message
 
 _READ_SIZE: Final = 1 << 18
@@ -57,8 +58,11 @@ class Route(NamedTuple):
         context = ssl.create_default_context()
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Official clients accept certificates without some extensions.
         if self.ca:
+            check_input_file(self.ca)
             context.load_verify_locations(self.ca)
         if self.cert:
+            for path in filter(None, (self.cert, self.key)):
+                check_input_file(path)
             context.load_cert_chain(self.cert, self.key or None, password="")
         return context
 

@@ -7,6 +7,8 @@ import signal
 from pathlib import Path
 from typing import Final
 
+from refjs.support.input_files import read_input_file
+
 _SIGNALS: Final = {
     "ldm": signal.SIGUSR2,
     "reload": signal.SIGHUP,
@@ -45,7 +47,7 @@ def _resolve_pid(process: str) -> int:
     text = process
     if process and not process.isdigit():
         try:
-            text = Path(process).read_text(encoding="utf-8")
+            text = read_input_file(process, 1 << 20).decode()
         except (OSError, ValueError):
             text = process
     if not text:

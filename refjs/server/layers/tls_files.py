@@ -9,11 +9,11 @@ import errno
 import os
 import re
 import ssl
-from pathlib import Path
 from typing import Final
 
 from refjs.server.layers import certificates
 from refjs.server.options import TlsConfig
+from refjs.support.input_files import check_input_file, read_input_file
 
 _BLOCK: Final = re.compile(rb"^(?:\xef\xbb\xbf)?-----BEGIN ([^\r\n]+)-----\r?$", re.MULTILINE)
 _CERTIFICATE: Final = "CERTIFICATE"
@@ -45,7 +45,7 @@ def load_cert_and_key(context: ssl.SSLContext, cert_file: str, key_file: str) ->
 
 def _read_file(path: str) -> bytes:
     try:
-        return Path(path).read_bytes()
+        return read_input_file(path)
     except OSError as error:
         verb = "read" if error.errno == errno.EISDIR else "open"
         raise _build_key_pair_error(f"{verb} {path}: {os.strerror(error.errno or 0).lower()}") from error
@@ -93,6 +93,7 @@ def load_ca_certificates(context: ssl.SSLContext, config: TlsConfig, purpose: ss
         context.load_default_certs(purpose)
         return
     try:
+        check_input_file(config.ca_file)
         context.load_verify_locations(cafile=config.ca_file)
     except ssl.SSLError as error:
         raise TlsConfigError("failed to parse root ca certificate") from error

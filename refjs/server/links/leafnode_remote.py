@@ -34,6 +34,7 @@ from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
+from refjs.support.input_files import read_input_file
 
 _WEB: Final = {"ws": 80, "wss": 443}
 """The WebSocket URL schemes and their default ports."""
@@ -88,7 +89,7 @@ class Credentials:
 
 def _read_credentials_file(name: str) -> tuple[str, str]:
     try:
-        text = as_utf8(Path(name).expanduser().read_bytes()).decode()
+        text = as_utf8(read_input_file(Path(name).expanduser())).decode()
     except OSError as error:
         raise CredentialsError(f"open {name}: {os.strerror(error.errno or 0).lower()}") from error
     jwt, seed = _JWT.search(text), _SEED.search(text)

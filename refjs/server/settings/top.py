@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from refjs.core.account.config import (
@@ -44,6 +43,7 @@ from refjs.server.settings.mappings import parse_subject_mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.unsupported import Tolerance, check_support, record_unsupported_settings
+from refjs.support.input_files import read_input_file
 
 _INT32_MAX: Final = (1 << 31) - 1
 _JWT_CONNECT_LINE: Final = 65_536
@@ -75,7 +75,7 @@ def parse_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None
     if store_dir and options.store_dir:
         notes.add_error(_source_location_of_store_dir(values), _JETSTREAM_TWICE)
     if notes:
-        raise ConfigError(f"{notes.format_report()}{encoding_hint(Path(path).read_bytes(), path)}")
+        raise ConfigError(f"{notes.format_report()}{encoding_hint(read_input_file(path), path)}")
     _record_unsupported_certificate_mapping(options, Block(Value(values), notes))
     warnings = notes.format_report() if values else f"{path}: {EMPTY}"
     return replace(options, config_warnings=warnings, not_served=notes.not_served())
