@@ -390,15 +390,17 @@ def test_vectors_are_not_run_after_the_server_disappears(capsys: pytest.CaptureF
     """Once the server is gone, the remaining vectors are counted in one sentence and do not fail."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def greet_once() -> None:
-            conn, _ = listener.accept()
-            listener.close()
-            with conn:
-                conn.sendall(b'INFO {"server_id":"X","version":"0.0.1","max_payload":1048576,"jetstream":true}\r\n')
-                conn.recv(1)
+        def greet_until_the_first_vector() -> None:
+            for is_last in (False, False, True):  # Two connections check the user's streams, and one the version.
+                conn, _ = listener.accept()
+                if is_last:
+                    listener.close()
+                with conn:
+                    conn.sendall(b'INFO {"server_id":"X","version":"0.0.1","max_payload":1048576,"jetstream":true}\r\n')
+                    conn.recv(1)
 
         url = f"nats://127.0.0.1:{listener.getsockname()[1]}"
-        threading.Thread(target=greet_once, daemon=True).start()
+        threading.Thread(target=greet_until_the_first_vector, daemon=True).start()
         assert main(["conform", "run", url, "--as", "2.15", "--vector", "ERR-*/[0-9]", "--jobs", "1"]) == 3
     said = capsys.readouterr()
     assert f"vectors did not run. {CANNOT_CONNECT} 127.0.0.1" in said.err

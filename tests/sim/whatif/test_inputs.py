@@ -116,7 +116,7 @@ def test_a_setting_outside_the_model_gets_a_warning(tmp_path: Path, texts: tuple
         ((f'port: 1\npassword: "{SECRET}\\q"',), "syntax error on line 2"),
         ((f"port: 1\nusers: [{SECRET} {SECRET}]",), "syntax error"),
         ((f"port: 1\n{SECRET}",), "syntax error"),
-        (("port: 1\ntoken: 99999999999999999999999",), "syntax error;"),
+        (("port: 1\ntoken: 99999999999999999999999",), "syntax error on line 2;"),
         (("include ./file1", f"token: [{SECRET} x]"), "file1, which"),
         (("include ./missing.conf",), "missing.conf: no such file"),
         (("include ./file0",), "includes itself"),
