@@ -30,7 +30,7 @@ from sim.app.entry_point import SCRIPT, Main, NotSimulatedError, name_module
 from sim.app.isolation import isolate_application
 from sim.app.loop import VirtualLoop
 from sim.app.modules import is_own_file, isolate_modules
-from sim.app.output import capture_output, clean_line
+from sim.app.output import capture_handler_errors, capture_output, clean_line
 from sim.app.scheduler import BLOCKED_SECONDS, RunEnded, Scheduler
 from sim.app.services import PROCESS, Process, Start
 from sim.app.sockets import PORT, SimulatedTransport
@@ -154,6 +154,7 @@ class AppHost:
         stack.enter_context(capture_output(self._record_log_line, self.check_error))
         isolate_application(self, stack)
         isolate_modules(stack)
+        stack.enter_context(capture_handler_errors(self.check_error))
         # ``asyncio.run`` waits for all tasks at its end, including those of crashed services.
         cancel = vars(asyncio.runners)["_cancel_all_tasks"]
         stack.enter_context(patch("asyncio.runners._cancel_all_tasks", partial(self._revive_crashed_services, cancel)))

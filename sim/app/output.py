@@ -8,7 +8,10 @@ import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from functools import wraps
+from inspect import iscoroutinefunction, signature
 from typing import Any, ClassVar, Final, TextIO, final
+from unittest.mock import patch
 
 from refjs.explain.rules.phrases import printable
 from sim.app.scheduler import Scheduler
@@ -104,3 +107,31 @@ def capture_output(on_line: Callable[[str], None], on_error: Callable[[BaseExcep
             kept: list[logging.Handler] = [each for each in logger.handlers if isinstance(each, logging.NullHandler)]
             logger.handlers = handlers.get(logger, kept)
         root.setLevel(level)
+
+
+@contextmanager
+def capture_handler_errors(on_error: Callable[[BaseException], None]) -> Iterator[None]:
+    """Pass a handler's exception to ``on_error`` even if nats-py gives it to the application's own ``error_cb``."""
+    try:
+        from nats.aio.client import Client  # noqa: PLC0415 - an application may use another library
+    except ImportError:
+        yield
+        return
+    connect = Client.connect
+
+    @wraps(connect)
+    def connect_and_watch(*args: Any, **options: Any) -> Any:  # noqa: ANN401
+        bound = signature(connect).bind(*args, **options)
+        callback = bound.arguments.get("error_cb")
+
+        async def report(error: Exception) -> None:
+            on_error(error)
+            assert callback is not None, "only a callback is replaced"
+            await callback(error)
+
+        if iscoroutinefunction(callback):
+            bound.arguments["error_cb"] = report
+        return connect(*bound.args, **bound.kwargs)
+
+    with patch.object(Client, "connect", connect_and_watch):
+        yield

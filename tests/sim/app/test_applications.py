@@ -206,3 +206,18 @@ def test_pytest_marker_runs_a_test_in_the_simulator(pytester: pytest.Pytester) -
 
     result.assert_outcomes(passed=1, failed=1)
     result.stdout.fnmatch_lines(["The test fails with seed 0:", "*72.000 s  app logs: ready", "*FAILED assert*"])
+
+
+def test_assertion_in_a_handler_fails_the_run_despite_a_silent_error_callback(tmp_path: Path) -> None:
+    """nats-py passes the exception only to the application's ``error_cb``, which need not log it."""
+    body = """
+        async def ignore(error): pass
+        async def handle(message): assert False, 'wrong order'
+        nc = await nats.connect(servers, error_cb=ignore)
+        await nc.subscribe('a', cb=handle)
+        await nc.publish('a')
+        await asyncio.sleep(1)
+        await nc.close()
+    """
+
+    assert "wrong order" in str(calm(application(tmp_path, body)))
