@@ -105,7 +105,7 @@ class FileDisk:
         """Whether the store directory is locked. Some file systems do not support locks."""
         self._lock = self._lock_store_directory()
         try:
-            self._syncs = StoreSyncs(root)
+            self._syncs = StoreSyncs(root, self._lock)
         except DiskError:
             os.close(self._lock)
             raise
@@ -318,7 +318,7 @@ class FileDisk:
         return pending
 
     def _reopen_for_sync(self, name: str, path: Path) -> int | None:
-        """Open a new descriptor for fsyncing the file ``name``. Return None if no file descriptors are left.
+        """Open a new descriptor for fsyncing the file ``name``. Return None if the file cannot be opened now.
 
         The kernel reports a writeback error only once for each ``open`` of a file. A descriptor created with ``dup``
         would miss a writeback error that another thread had already received on the original descriptor.
@@ -327,10 +327,8 @@ class FileDisk:
             return self._open_descriptor(path, os.O_WRONLY)
         except FileNotFoundError:  # Another process deleted the file while the store had it open.
             return os.dup(self._get_or_open_append_descriptor(name, path))
-        except OSError as error:
-            if error.errno in _TOO_MANY_OPEN:
-                return None
-            raise
+        except OSError:
+            return None
 
     def sync_now(self) -> None:
         """Make all written data durable before returning, including data that another thread is about to fsync."""

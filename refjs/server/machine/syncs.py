@@ -8,6 +8,7 @@ store directory. The next process that opens the store rewrites every file whose
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import os
 import sys
@@ -45,6 +46,8 @@ _NO_SYNC_OF_DIRECTORIES: Final = (errno.EINVAL, errno.EBADF, errno.ENOTSUP)
 
 refjs does not treat an unsupported directory fsync as a failure.
 """
+_SYNCFS: Final = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None) if POSIX else None
+"""Linux's call that fsyncs a whole file system, given any file in it."""
 
 
 @contextmanager
@@ -159,9 +162,13 @@ def write_all(descriptor: int, data: bytes) -> None:
 class StoreSyncs:
     """Performs the fsyncs of one store directory for all threads. ``failure`` holds the first fsync error."""
 
-    def __init__(self, root: Path) -> None:
-        """Rewrite the files that the previous process failed to fsync. Raise ``DiskError`` if rewriting fails."""
+    def __init__(self, root: Path, anchor: int) -> None:
+        """Rewrite the files that the previous process failed to fsync. Raise ``DiskError`` if rewriting fails.
+
+        ``anchor`` is the descriptor of a file that stays open as long as the store.
+        """
         self.root = root
+        self._anchor = anchor
         self.failure = ""
         self._lock = Lock()
         self._are_remains_durable = False
@@ -208,8 +215,7 @@ class StoreSyncs:
         except OSError as error:
             if error.errno in _NO_SYNC_OF_DIRECTORIES and path.is_dir():
                 return
-            self.failure = self.failure or f"sync {path}: {os.strerror(error.errno or 0).lower()}"
-            self._record_failed_sync(path)
+            self._record_failure("sync", path, error.errno or 0)
 
     def sync_existing_files(self) -> None:
         """Fsync all existing files of the store once, because a killed process may have left unsynced data.
@@ -217,7 +223,7 @@ class StoreSyncs:
         The store's parent directories are fsynced too, because this process or a killed one may have created them.
 
         No batch of fsyncs finishes until all existing files have been fsynced. A file that cannot be opened is left to
-        the next batch. Raise ``DiskError`` if the process cannot open files at all.
+        the next batch. Raise ``DiskError`` if the process cannot open files at all, and has no other way to sync them.
         """
         with self._lock:
             if self._are_remains_durable and not self._skipped:
@@ -234,13 +240,19 @@ class StoreSyncs:
         return paths + list_same_device_parents(self.root)
 
     def sync_written_file(self, path: Path) -> None:
-        """Fsync a file that this process has written. Raise ``DiskError`` if the file can no longer be opened."""
+        """Fsync a file that this process has written. Raise ``DiskError`` if there is no way to do so."""
         if not POSIX and path.is_dir():
             return
         with convert_os_to_disk_errors("sync", path):
             try:
                 descriptor = _open_for_sync(path)
             except FileNotFoundError:
+                return
+            except OSError:  # No data was lost, so the store can continue if it gets the file synced otherwise.
+                if _SYNCFS is None:
+                    raise
+                if _SYNCFS(self._anchor):
+                    self._record_failure("sync", path, ctypes.get_errno())
                 return
         try:
             self.fsync_file(descriptor, path)
@@ -252,8 +264,7 @@ class StoreSyncs:
         try:
             os.close(descriptor)
         except OSError as error:
-            self.failure = self.failure or f"close {path}: {os.strerror(error.errno or 0).lower()}"
-            self._record_failed_sync(path)
+            self._record_failure("close", path, error.errno or 0)
 
     def _try_sync_path(self, path: Path) -> bool:
         """Fsync a file or directory that the store may use. Return False if it cannot be opened at present."""
@@ -262,21 +273,23 @@ class StoreSyncs:
         except (FileNotFoundError, PermissionError):
             return True
         except OSError as error:
-            if error.errno in _OUT_OF_RESOURCES:
-                raise
-            return False
+            if error.errno not in _OUT_OF_RESOURCES:
+                return False
+            self.sync_written_file(path)
+            return True
         try:
             self.fsync_file(descriptor, path)
         finally:
             os.close(descriptor)
         return True
 
-    def _record_failed_sync(self, path: Path) -> None:
+    def _record_failure(self, verb: str, path: Path, number: int) -> None:
         """Record a file whose fsync failed, so that the next server process rewrites the file.
 
         The list of failed fsyncs does not have to survive a power failure. A power failure clears the page cache, so
         the next process can read only data that really reached the disk.
         """
+        self.failure = self.failure or f"{verb} {path}: {os.strerror(number).lower()}"
         if not path.is_relative_to(self.root):  # A parent of the store is fsynced again at every start.
             return
         with suppress(OSError):

@@ -7,7 +7,9 @@ import fcntl
 import os
 import resource
 import stat
+import sys
 from collections.abc import Callable
+from contextlib import closing, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -15,6 +17,7 @@ from unittest.mock import Mock
 import pytest
 
 from refjs.core.storage.disk import DiskError
+from refjs.server.machine import syncs
 from refjs.server.machine.files import FileDisk
 from refjs.server.machine.syncs import sync_descriptor
 
@@ -168,3 +171,31 @@ def test_fsync_replaces_an_unsupported_full_sync(monkeypatch: pytest.MonkeyPatch
     synced = _on_macos(monkeypatch, errno.ENOTSUP)
     sync_descriptor(7)
     assert synced == [7]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs syncfs")
+@pytest.mark.parametrize("number", [errno.EIO, errno.EMFILE, errno.ENFILE, errno.ESTALE, errno.EACCES])
+@pytest.mark.parametrize("result", [0, -1])
+def test_directory_that_cannot_be_opened_is_synced_with_its_file_system(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, result: int
+) -> None:
+    """A failed ``open`` has lost nothing, so the store fails only if the other way of syncing fails too."""
+    disk, open_path, synced = FileDisk(tmp_path), os.open, list[int]()
+    syncfs = syncs._SYNCFS
+    assert syncfs is not None
+
+    def open_only_files(path: Path, flags: int, mode: int) -> int:
+        if path.is_dir():
+            raise OSError(number, os.strerror(number))
+        return open_path(path, flags, mode)
+
+    def sync_file_system(descriptor: int) -> int:
+        synced.append(syncfs(descriptor))
+        return result
+
+    monkeypatch.setattr(os, "open", open_only_files)
+    monkeypatch.setattr(syncs, "_SYNCFS", sync_file_system)
+    with pytest.raises(DiskError) if result else nullcontext(), closing(disk):
+        disk.append("a/new", b"x")
+        disk.replace("a/replaced", b"y")
+    assert set(synced) == {0}
