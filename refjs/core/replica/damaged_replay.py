@@ -84,14 +84,17 @@ class Replay:
         self._is_adrift = True
         self._replica.restoring = False  # A restore without its last part would empty the stream.
 
-    def resume_at(self, last_seq: Seq) -> None:
-        """Take the last sequence that was recorded before the next entry. Sequences that this skips count as lost."""
+    def resume_at(self, last_seq: Seq, *, is_restore: bool = False) -> None:
+        """Take the last sequence that was recorded before the next entry. Sequences that this skips count as lost.
+
+        ``is_restore`` means that the stream began with a restore, which ignores the configured first sequence.
+        """
         replica, stream = self._replica, self._replica.stream
         if not self._is_adrift:
             return
         self._is_adrift, self._unplaced = False, 0
         # The creation of the stream sets its first sequence, which a restore or an update can raise later.
-        may_be_raised = self._revision > 1 or last_seq < stream.store.last_seq
+        may_be_raised = is_restore or self._revision > 1 or last_seq < stream.store.last_seq
         if not replica.revision and not len(stream.store) and may_be_raised:
             config = replace(stream.config, first_seq=0)
             replica.stream = Stream(config, stream.created, stream.profile, stream.store.body_store)

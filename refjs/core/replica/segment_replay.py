@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, final
 
 from refjs.core.replica.damaged_replay import Replay
 from refjs.core.replica.damaged_state import format_ranges
-from refjs.core.replica.entries import GroupCodec, GroupEntry, PublishBatch, RestorePart
+from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry, PublishBatch, RestorePart
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.stream_bodies import MARK, MARK_SIZE
@@ -62,7 +63,9 @@ class SegmentReplay:
                 self._report(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
                 continue
             if index != expected:
-                self._skip_hole(holes.get(expected), MARK.unpack_from(data)[0])
+                self._skip_hole(
+                    holes.get(expected), MARK.unpack_from(data)[0], is_restore=_is_in_restore(found, position)
+                )
             expected = index + 1
             set_entry_location(entry, location)
             self._replica.applies_format_5 = index < found.format_5_end
@@ -74,11 +77,12 @@ class SegmentReplay:
         self._report_other_damage(found)
         return replay.is_damaged
 
-    def _skip_hole(self, hole: Hole | None, last_seq: Seq) -> None:
+    def _skip_hole(self, hole: Hole | None, last_seq: Seq, *, is_restore: bool) -> None:
         """Skip lost entries, after which the stream had the last sequence ``last_seq``."""
-        before = self._replica.stream.store.last_seq
+        store = self._replica.stream.store
+        before = 0 if is_restore and not len(store) else store.last_seq
         self._replay.skip_lost_entries()
-        self._replay.resume_at(last_seq)
+        self._replay.resume_at(last_seq, is_restore=is_restore)
         self._report_lost_range("log entries are missing" if hole is None else _describe_damage(hole), before)
 
     def _finish_replay(self, tails: list[Hole]) -> None:
@@ -109,6 +113,16 @@ class SegmentReplay:
         for hole in found.holes:
             if 0 < hole.last < hole.first:
                 self._report(Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected")
+
+
+def _is_in_restore(found: Opened, position: int) -> bool:
+    """Return whether the entry before ``position`` was a part of a restore. Nothing else precedes the creation."""
+    for _, data, _ in found.entries[position : position + 2]:  # A no-op entry can follow each part.
+        with suppress(CorruptData):
+            entry = GroupCodec().decode(data[MARK_SIZE:])
+            if isinstance(entry, RestorePart) or (isinstance(entry, Adopt) and entry.revision == 1):
+                return True
+    return False
 
 
 def _last_seq_after_entry(found: Opened, position: int) -> Seq | None:

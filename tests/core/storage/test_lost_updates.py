@@ -130,6 +130,26 @@ def test_damaged_start_of_a_clustered_restore_keeps_the_later_messages_below_fir
     assert _stored_sequences(run) == {(3, 4, 5, 6)}
 
 
+@pytest.mark.req("STR-INF-002")
+@pytest.mark.parametrize(("servers", "first_seq", "count"), [(1, 2, 3), (1, 3, 1), (3, 2, 3), (3, 3, 1)])
+def test_damaged_start_of_a_restore_reports_every_lost_message(servers: int, first_seq: int, count: int) -> None:
+    """The lost part may end at or above the configured ``first_seq``, which the restore has ignored."""
+    run = _create_stream(servers, 1, {})
+    client = run.servers.connect("n1")
+    for body in (_MARKER.encode(), b"x" * 1_000_000, b"x" * 100_000, b"x")[: count + 1]:
+        client.store("s.a", body)
+    backup = download_backup(run.servers, client)
+    assert "error" not in client.api("STREAM.DELETE.S")
+    assert "error" not in upload(
+        client, invite(client, "S", subjects=["s.>"], num_replicas=1, first_seq=first_seq), backup
+    )
+    assert client.store("s.a", b"x")["seq"] == count + 2
+    _damage_update_and_restart(run)
+    (stored,) = _stored_sequences(run)
+    lost = run.servers.connect("n1").api("STREAM.INFO.S")["state"]["lost"]["msgs"]
+    assert [*lost, *stored] == list(range(1, count + 3))
+
+
 def test_damaged_creation_keeps_the_messages_from_before_an_update_to_interest_retention() -> None:
     """The stream had limits retention when it stored the messages, and their consumer was created later."""
     run = _create_stream(3, 1, {"description": _MARKER})

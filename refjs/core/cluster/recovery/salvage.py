@@ -58,7 +58,8 @@ def apply_readable_entries(
         if entry is None:
             replay.skip_lost_entries()
         if fact is not None:
-            replay.resume_at(fact.after if entry is None else fact.before)
+            is_restore = entry is None and host.assignment.upload is not None
+            replay.resume_at(fact.after if entry is None else fact.before, is_restore=is_restore)
         if entry is not None and entry.kind is EntryKind.NORMAL:
             replica.applies_format_5 = group.is_of_format_5(entry)
             replay.apply_entry(codec.decode(entry.data), None if fact is None else fact.after)
