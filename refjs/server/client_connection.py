@@ -48,6 +48,8 @@ class ClientConnection(SocketConnection):
         """
         self._is_paused = self._is_stalled = False
         self._part = _PART
+        self._unparsed = 0
+        """The bytes that the parser has received since it last completed an operation."""
 
     def apply_current_limits(self) -> None:
         limits = self._settings.limits
@@ -94,14 +96,17 @@ class ClientConnection(SocketConnection):
     def _parse_and_forward(self, data: bytes) -> None:
         """Parse received data and pass the operations to the broker."""
         operations = self._parser.feed(data)
+        self._unparsed += len(data)
         if operations:
-            host = self._host
+            host, size, self._unparsed = self._host, self._unparsed, 0
             if self._settings.tracer is not None:
                 self._settings.tracer.trace_incoming(self._log_prefix(), operations)
             last = operations[-1]
             is_pipelined = len(operations) > 1 and isinstance(last, Message) and last.reply != b""
             self._part = _PART_OF_REQUESTS if is_pipelined else _PART
             host.turn(Received(self._conn, operations))
+            if host.congestion.persists is not None and not self._is_stalled:
+                self._pause_until_drained(size)
             if host.congested:
                 self._stall_producer()
             if self._closing == _OVERSIZED and len(data) > _READ_AHEAD:
@@ -118,6 +123,15 @@ class ClientConnection(SocketConnection):
         if set_option is not None:
             with suppress(OSError):  # the client may have closed the connection already
                 set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    def _pause_until_drained(self, size: int) -> None:
+        if self._await_drained_backlog(size, self._resume_after_drain):
+            self._is_stalled = True
+            self._pause_reading()
+
+    def _resume_after_drain(self) -> None:
+        self._is_stalled = False
+        self._parse_queued_or_resume_reading()
 
     def _stall_producer(self) -> None:
         """Pause reading briefly, because a subscriber cannot keep up with this client's messages."""

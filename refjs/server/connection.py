@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from refjs.core.account.connection_kind import TlsState
+from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Event
 from refjs.core.types.log_line import Level
 from refjs.core.types.time_text import format_duration
@@ -16,11 +18,14 @@ from refjs.server.layers.transport import Layer, Transport
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.options import TlsConfig
+from refjs.server.paused_publishers import PausedPublishers
 
 _MAPPED_IPV4: Final = "::ffff:"
 _CONGESTED_BYTES: Final = (3, 4)
 """Publishers are throttled when a subscriber's write buffer exceeds this fraction of ``max_pending``."""
 _CHUNK: Final = 1 << 16
+_GRACE_BYTES: Final = 1 << 16
+"""The input that a connection may add to full backlogs before it is paused. This spares a light publisher."""
 _LOOK_SECONDS: Final = 0.1
 """How long a write buffer that exceeds ``max_pending`` has to start shrinking before its connection is closed."""
 
@@ -33,6 +38,14 @@ class Host(Protocol):
     stalled_clients: int
     congested: bool
     """Whether a connection has such a large write backlog that publishers should be throttled."""
+
+    @property
+    def congestion(self) -> Congestion:
+        """The full backlog to which the latest turn has added, if any."""
+
+    @property
+    def paused_publishers(self) -> PausedPublishers:
+        """The connections that wait for a backlog to drain."""
 
     @property
     def max_payload(self) -> int:
@@ -74,6 +87,7 @@ class SocketConnection(asyncio.Protocol):
         self._excess_watch: asyncio.TimerHandle | None = None
         self._excess = 0
         """The size of the write buffer when it was last found to exceed ``max_pending``."""
+        self._congesting_bytes = 0
 
     def apply_current_limits(self) -> None:
         """Give the current limits to the connection's parser, which is a part of the core."""
@@ -152,6 +166,20 @@ class SocketConnection(asyncio.Protocol):
 
         ``ended`` is called once per connection, with the reason for closing.
         """
+
+    # -- backpressure -------------------------------------------------------------------------------------------
+
+    def _await_drained_backlog(self, size: int, resume: Callable[[], None]) -> bool:
+        """Return whether reading must pause after a turn for ``size`` bytes of input. If so, call ``resume`` later."""
+        persists = self._host.congestion.persists
+        if persists is None or self._closing:
+            return False
+        self._congesting_bytes += size
+        if self._congesting_bytes < _GRACE_BYTES:
+            return False
+        self._congesting_bytes = 0
+        self._host.paused_publishers.resume_when_drained(persists, resume)
+        return True
 
     # -- writing ------------------------------------------------------------------------------------------------
 

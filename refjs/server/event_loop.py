@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar, assert_never, final
 
 from refjs.core.cluster.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
+from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
@@ -47,6 +48,7 @@ from refjs.server.machine.descriptors import connection_capacity
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_thread import SyncThread
 from refjs.server.options import TlsConfig
+from refjs.server.paused_publishers import PausedPublishers
 
 if TYPE_CHECKING:
     from refjs.core.broker.monitoring.pages import Answer
@@ -118,6 +120,9 @@ class EventLoop:
         self.log = log
         self.stalled_clients = 0
         self.congested = False
+        self.congestion = Congestion()
+        """Where the core reports a full backlog. The server replaces it with the object of its broker."""
+        self.paused_publishers = PausedPublishers()
         self.reload: Callable[[], Awaitable[str]] = reject_reload_without_file
         """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self._reloads: set[asyncio.Task[None]] = set()
@@ -216,7 +221,7 @@ class EventLoop:
         if self._failed:
             return
         now = self.clock.now()
-        self.congested = False
+        self.congested, self.congestion.persists = False, None
         try:
             effects = step(event, now)
             for effect in effects if self.peers is None else self.peers.send_to_peers(effects):

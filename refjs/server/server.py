@@ -180,6 +180,8 @@ class Server:
             settings=self._config.clients,
         )
         self._node.cluster, self._node.peers = member, self._routes
+        if self._harness is None:
+            self._node.congestion = self.broker.engine.router.congestion
         self._node.reload, self._node.met = self._reread_config, self.met
         self._update_monitor_info(loaded=self._started)
         self._gauges.closed_listeners = self._listeners.names()

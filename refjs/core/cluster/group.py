@@ -37,6 +37,13 @@ _LARGE_INDEX: Final = 16 << 20
 Stream logs are compacted sooner than the meta log, because a stream's snapshot holds only an index and is cheap to
 write.
 """
+_BACKLOG_FULL: Final = 4 << 20
+"""The size of a leader's unapplied proposals at which publishers are paused. They continue at half of it."""
+_BACKLOG_MAX: Final = 128 << 20
+"""The size at which publishes are refused. Only publishers that were not paused in time can reach it."""
+_PROPOSAL_OVERHEAD: Final = 256
+_APPLIED_PER_COPIED: Final = 4
+"""A compaction copies the unapplied entries. It must drop at least this many times their size."""
 
 
 @final
@@ -46,6 +53,7 @@ class Group:
     __slots__ = (
         "_all_touched",
         "applying",
+        "backlog_bytes",
         "body_store",
         "catch_up",
         "committed",
@@ -54,8 +62,10 @@ class Group:
         "erased",
         "format_5_end",
         "has_changes",
+        "has_overfilled",
         "index_at_start",
         "is_alone",
+        "is_compaction_due",
         "is_damage_logged",
         "lacks_quorum",
         "lacks_space",
@@ -90,6 +100,10 @@ class Group:
         """The committed entries that the state machine has not taken yet."""
         self.has_changes = False
         """Whether the last call to ``Raft.ready`` returned committed entries or a snapshot."""
+        self.backlog_bytes = 0
+        """The size of the entries that this server has proposed as the leader and not applied yet."""
+        self.has_overfilled = False
+        """Whether a proposal has found the backlog full since the group was last processed."""
         self.applying = 0
         """The index of the first entry in the batch that is being applied."""
         self.index_at_start = 0
@@ -132,6 +146,8 @@ class Group:
         """Whether this server, as the leader, must still reply to the delete request for a message in ``erased``."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
+        self.is_compaction_due = False
+        """Whether the meta log names a deleted stream, and so must be compacted however short it is."""
         self.is_damage_logged = False
         """Whether the server has logged damage to this replica but has not yet logged its repair."""
         self.was_leading = False
@@ -156,10 +172,21 @@ class Group:
         return self.state_health
 
     def has_reclaimable_space(self) -> bool:
-        """Return whether this replica still has disk space to reclaim, from removed messages or by compression."""
+        """Return whether this replica still has disk space to reclaim, or files to compress or to copy."""
         body_store = self.body_store
         is_busy = body_store is not None and (body_store.gives_back or body_store.is_busy)
+        is_busy = is_busy or (self.memory_files is not None and self.memory_files.is_copying)
         return is_busy and self.health <= ReplicaHealth.FENCED and self.work.download is None
+
+    def is_backlog_undrained(self) -> bool:
+        """Return whether the publishers that a full backlog has paused must still wait."""
+        return 2 * self.backlog_bytes > _BACKLOG_FULL and self.raft.leads() and not self.dropped
+
+    def has_long_unapplied_tail(self) -> bool:
+        """Return whether a compaction would mainly copy entries to the next log file, and so should wait."""
+        state = self.raft.state
+        tail = state.store.size_after(state.applied)
+        return tail > _BACKLOG_FULL // 4 and (_APPLIED_PER_COPIED + 1) * tail > state.store.entries_size
 
     def mark_damaged(self, damage: ReplicaHealth) -> bool:
         """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
@@ -356,6 +383,7 @@ class GroupLog(Log[E], Generic[E]):
         self._locate = locate
         self._group = group
         self._codec = codec
+        group.backlog_bytes = 0
         self._own: dict[int, tuple[bytes, E]] = {}
         """The entries that this server proposed, cached by index so that they need not be decoded."""
         self._journal = None if group.body_store is None else group.body_store.journal
@@ -369,8 +397,11 @@ class GroupLog(Log[E], Generic[E]):
         data = self._codec.encode(entry)
         index = self._group.raft.propose(data)
         if index:
-            self._own[index] = (data, entry)
-            self._group.schedule_processing()
+            group, self._own[index] = self._group, (data, entry)
+            group.backlog_bytes += len(data) + _PROPOSAL_OVERHEAD
+            if group.backlog_bytes > _BACKLOG_FULL:
+                group.has_overfilled, self.is_overloaded = True, group.backlog_bytes > _BACKLOG_MAX
+            group.schedule_processing()
         return index
 
     def take_committed(self) -> list[tuple[int, E]]:
@@ -390,11 +421,15 @@ class GroupLog(Log[E], Generic[E]):
             if group.state_health is not ReplicaHealth.BROKEN:
                 committed = [(entry.index, self._decoded(entry)) for entry in entries]
         if self._own and not group.raft.leads():
-            self._own = {}
+            self._own, group.backlog_bytes = {}, 0
+        if self.is_overloaded:
+            self.is_overloaded = group.backlog_bytes > _BACKLOG_MAX
         return committed
 
     def _decoded(self, entry: Entry) -> E:
         data, own = self._own.pop(entry.index, (b"", None))
+        if own is not None:
+            self._group.backlog_bytes -= len(data) + _PROPOSAL_OVERHEAD
         decoded = own if own is not None and data is entry.data else self._codec.decode(entry.data)
         if self._locate is not None:
             self._locate(entry, decoded)
@@ -415,6 +450,10 @@ class GroupLog(Log[E], Generic[E]):
 
     def begin_checkpoint(self) -> None:
         self._group.stream_body_store.plan_snapshot()
+        self._group.schedule_processing()
+
+    def request_compaction(self) -> None:
+        self._group.is_compaction_due = True
         self._group.schedule_processing()
 
     def must_keep_entries_small(self) -> bool:

@@ -59,7 +59,7 @@ class GroupCompaction:
         has_work = (
             group.has_changes or group.raft.state.snapshot_wanted or group.work.is_due or group.has_reclaimable_space()
         )
-        if not has_work and leads == group.was_leading:
+        if not has_work and not group.is_compaction_due and leads == group.was_leading:
             return
         group.was_leading = leads
         try:
@@ -112,6 +112,10 @@ class GroupCompaction:
             bodies.remove_obsolete_files()
         if group.raft.state.snapshot_wanted:
             self._offer_snapshot(group, jetstream)
+        # The log must have been replayed, because a compaction forgets which groups this server has left.
+        if group.is_compaction_due and group.raft.state.applied >= group.index_at_start and not disk.is_low:
+            group.is_compaction_due = False
+            self._compact_log(group, jetstream, 0)
         if group.exceeds_compaction_threshold(self._entries_max) and has_room_to_compact(disk, group):
             self._compact_if_worthwhile(group, jetstream)
         elif (size := group.raft.state.store.entries_size) >= disk.file_max and can_compact_early(disk, group, size):
@@ -174,7 +178,8 @@ class GroupCompaction:
     def _compact_if_worthwhile(self, group: Group, jetstream: JetStream) -> None:
         """Compact the log if compaction is worthwhile."""
         size = jetstream.stream_size_bytes(group.name)
-        if group.is_worth_a_snapshot(size) and not self._advance_snapshot_preparation(group, jetstream):
+        is_worthwhile = group.is_worth_a_snapshot(size) and not group.has_long_unapplied_tail()
+        if is_worthwhile and not self._advance_snapshot_preparation(group, jetstream):
             self._compact_log(group, jetstream, size)
 
     def _advance_snapshot_preparation(self, group: Group, jetstream: JetStream) -> bool:
@@ -248,10 +253,12 @@ def _keep_single_replica_in_memory(group: Group, files: MemoryStreamFiles, jetst
     """Take a memory stream off the disk once its group has one member for good, and keep its restart log current."""
     raft = group.raft
     if files.is_in_memory:
-        is_due = files.has_changes
+        is_due, is_moving = files.has_changes, raft.leads() and group.wanted not in ((), (raft.me,))
     else:
         is_alone = not group.wanted and not group.other_members() and raft.state.members.last_change <= raft.commit
-        is_due = is_alone and raft.leads() and group.health is ReplicaHealth.WHOLE
+        is_due = is_moving = is_alone and raft.leads() and group.health is ReplicaHealth.WHOLE
+    if files.is_copying and not is_moving:
+        files.abandon_copy()
     host = jetstream.local_replica_for_group(group.name) if is_due else None
     if host is not None and files.is_in_memory:
         files.update_restart_log(raft, host.replica)

@@ -454,14 +454,17 @@ class ClusterLogs(Logs):
         files = group.memory_files
         if files is None or not files.is_in_memory or group.wanted == (self._options.me,):
             return True
-        if group.progress is not None:  # The last attempt found no room. ``progress`` is cleared every few seconds.
+        # ``progress`` shows that the last attempt found no room. It is cleared every few seconds.
+        if group.progress is not None and not files.is_copying:
             return False
         self.disk.refresh_free_space()
-        if files.measure_files() < self.disk.free - self.disk.margin:
-            try:
+        try:
+            if files.measure_files() < self.disk.free - self.disk.margin:
                 files.move_to_disk()
-            except DiskError as error:
-                self.fault = str(error)
+            else:
+                files.abandon_copy()
+        except DiskError as error:
+            self.fault = str(error)
         return not files.is_in_memory
 
     def receive_raft_message(self, message: GroupMessage) -> None:

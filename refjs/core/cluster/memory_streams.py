@@ -10,6 +10,8 @@ A restart therefore takes entries out of a Raft log. Two rules keep that safe:
   receives an entry that a restart can lose.
 - The restart log begins after the last entry of the real log. The log of a former member cannot match it, so a member
   that returns gets a snapshot instead of keeping the messages that the restart has dropped.
+
+The files move to the other side in steps, while the stream is in use. The log file follows in the last step.
 """
 
 from __future__ import annotations
@@ -30,6 +32,8 @@ from refjs.core.types.plain import encode_config
 _ALWAYS_ON_DISK: Final = ("/ballot.a", "/ballot.b", "/since")
 _SPARE_ENTRIES: Final = 64
 """The restart log is rewritten once it has this many entries more than two for each consumer."""
+_STEP_BYTES: Final = 2 << 20
+"""The bytes that one turn copies. A turn applies much less, so the copy catches up with a busy stream."""
 
 
 @final
@@ -40,7 +44,13 @@ class MemoryStreamFiles:
         self._disk = disk
         self._directory = f"{group}/"
         self._restart_log = Wal(disk, log, cipher)
+        self._memory = MemoryDisk()
         self._current: Disk = disk
+        self._other: Disk = self._memory
+        self.is_copying = False
+        """Whether the files are being copied from ``_current`` to ``_other``."""
+        self._copied: dict[str, int] = {}
+        """The length of each file's copy. Changes to that part of a file are made to the copy too."""
         self._consumers: set[str] = set()
         """The consumers that the restart log creates."""
         self._changed: list[str] = []
@@ -64,11 +74,14 @@ class MemoryStreamFiles:
             self._is_outdated = True
 
     def move_to_memory(self, raft: Raft, replica: Replica) -> None:
-        """Leave only the restart log on the disk. This server must lead, and be the group's only committed member."""
-        memory, names = MemoryDisk(), self._list_movable_files(self._disk)
-        for name in names:
-            memory.replace(name, self._disk.read(name))
-        self._current = memory
+        """Do a step towards leaving only the restart log on the disk.
+
+        This server must lead, and be the group's only committed member.
+        """
+        if not self._copy_step():
+            return
+        names = self._list_movable_files(self._disk)
+        self._copy_logs_and_switch()
         self._write_restart_log(raft, replica)
         for name in names:
             if name != self._restart_log.name:
@@ -76,19 +89,55 @@ class MemoryStreamFiles:
         self._disk.sync_now()
 
     def measure_files(self) -> int:
-        """Return the bytes that ``move_to_disk`` would write."""
-        return sum([len(self._current.read(name)) for name in self._list_movable_files(self._current)])
+        """Return the bytes that ``move_to_disk`` has yet to write."""
+        return self._memory.measure_files() - sum(self._copied.values())
 
     def move_to_disk(self) -> None:
-        """Make the real files durable. The log comes last, so a crash leaves either it or the restart log in use."""
-        memory, log = self._current, self._restart_log.name
-        for name in self._list_movable_files(memory):
-            if name != log:
-                self._disk.replace(name, memory.read(name))
+        """Do a step towards making the real files durable. The fsync of each step keeps the last one short."""
+        if self._copy_step():
+            self._copy_logs_and_switch()
+            self._memory = self._other = MemoryDisk()
+            self._changed, self._is_outdated = [], False
         self._disk.sync_now()
-        self._disk.replace(log, memory.read(log))
-        self._disk.sync_now()
-        self._current, self._changed, self._is_outdated = self._disk, [], False
+
+    def _copy_step(self) -> bool:
+        """Copy the next part of the files, apart from the log and its spare. Return whether the copy has caught up."""
+        self.is_copying, left = True, _STEP_BYTES
+        for name in self._list_movable_files(self._current):
+            if name in self._list_logs():
+                continue
+            if name not in self._copied:
+                self._other.remove(name)  # A copy that a crash has interrupted can have left the file behind.
+            data = self._current.read_part(name, self._copied.get(name, 0), left)
+            if data or name not in self._copied:
+                self._copied[name] = self._copied.get(name, 0) + len(data)
+                self._other.append(name, data)
+            left -= len(data)
+            if not left:
+                return False
+        return True
+
+    def _list_logs(self) -> list[str]:
+        return [f"{self._directory}spare", self._restart_log.name]
+
+    def _copy_logs_and_switch(self) -> None:
+        """Finish the copy. The log comes last, so a crash leaves either it or the restart log in use."""
+        for name in self._list_logs():
+            if self._current.list(name):
+                self._other.sync_now()
+                self._other.replace(name, self._current.read(name))
+        self._current, self._other = self._other, self._current
+        self.is_copying, self._copied = False, {}
+
+    def abandon_copy(self) -> None:
+        """Remove an unfinished copy, because the files are to stay where they are."""
+        for name in list(self._copied):
+            self._forget_copy(name)
+        self.is_copying = False
+
+    def _forget_copy(self, name: str) -> None:
+        if self._copied.pop(name, None) is not None:
+            self._other.remove(name)
 
     def update_restart_log(self, raft: Raft, replica: Replica) -> None:
         """Store the changes to the consumers and to the configuration, before any client learns of them."""
@@ -152,6 +201,8 @@ class MemoryStreamFiles:
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """See ``Disk.overwrite``."""
         self._holder_of(name).overwrite(name, at, data)
+        if at < self._copied.get(name, 0):
+            self._other.overwrite(name, at, data[: self._copied[name] - at])
 
     def sync_now(self) -> None:
         """See ``Disk.sync_now``."""
@@ -160,18 +211,24 @@ class MemoryStreamFiles:
     def truncate(self, name: str, size: int) -> None:
         """See ``Disk.truncate``."""
         self._holder_of(name).truncate(name, size)
+        if size < self._copied.get(name, 0):
+            self._other.truncate(name, size)
+            self._copied[name] = size
 
     def replace(self, name: str, data: bytes) -> None:
         """See ``Disk.replace``."""
         self._holder_of(name).replace(name, data)
+        self._forget_copy(name)
 
     def link(self, name: str, other: str) -> None:
         """See ``Disk.link``."""
         self._current.link(name, other)
+        self._forget_copy(other)
 
     def remove(self, name: str) -> None:
         """See ``Disk.remove``."""
         self._holder_of(name).remove(name)
+        self._forget_copy(name)
 
     def list(self, prefix: str) -> list[str]:
         """See ``Disk.list``."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, final
 
 from refjs.core.account.account import Account
+from refjs.core.engine.congestion import Congestion
 from refjs.core.types.message import Message
 from refjs.core.types.units import Subject
 
@@ -20,6 +21,8 @@ ANY_STREAM: Final = "*"
 """The origin of a message that can report the state of any stream or consumer."""
 NO_STREAM: Final = ""
 """The origin of a message that reports nothing about JetStream."""
+_NEXT_BYTES_MAX: Final = 4 << 20
+"""The size of the changes that may accumulate during an fsync before their publishers are paused."""
 
 Post: TypeAlias = "tuple[Account, Message | list[Message], str]"
 """A message from the server, or a run of messages to one subject, with its account and the name of its stream."""
@@ -29,7 +32,10 @@ Post: TypeAlias = "tuple[Account, Message | list[Message], str]"
 class FsyncGate:
     """The fsync tickets of a standalone server, and the messages that wait for them."""
 
-    def __init__(self) -> None:
+    def __init__(self, congestion: Congestion) -> None:
+        self._congestion = congestion
+        self._next_bytes = 0
+        """The size of the changes for which no fsync has been requested yet."""
         self.requested = 0
         self.synced = 0
         """The latest ticket that was issued, and the latest one whose fsync has completed."""
@@ -43,11 +49,17 @@ class FsyncGate:
         self._held: list[tuple[int, int, Post]] = []
         """Each held message, after its ticket and its position in a chain of internal messages."""
 
-    def require_fsync(self, stream: str) -> None:
-        """Record a change that has just been written. ``stream`` is ``NO_STREAM`` if it has changed no message."""
+    def require_fsync(self, stream: str, size: int = 0) -> None:
+        """Record a change of ``size`` bytes. ``stream`` is ``NO_STREAM`` if it has changed no message."""
         self.needed = self.requested + 1
         if stream:
             self._streams[stream] = self.needed
+        self._next_bytes += size
+        if self._next_bytes > _NEXT_BYTES_MAX:
+            self._congestion.persists = self._is_backlog_full
+
+    def _is_backlog_full(self) -> bool:
+        return self._next_bytes > _NEXT_BYTES_MAX
 
     def has_held(self) -> bool:
         """Return whether any message waits for an fsync."""
@@ -55,7 +67,7 @@ class FsyncGate:
 
     def issue_ticket(self) -> int:
         """Return the ticket for a new fsync request."""
-        self.requested += 1
+        self.requested, self._next_bytes = self.requested + 1, 0
         return self.requested
 
     def hold_unsynced(self, posts: list[Post], depth: int) -> list[Post]:
@@ -87,7 +99,7 @@ class FsyncGate:
     def discard_held(self) -> None:
         """Drop the held messages, because the disk has failed and their changes may never become durable."""
         self._held, self._streams, self._targets = [], {}, {}
-        self.needed = self.held_bytes = 0
+        self.needed = self.held_bytes = self._next_bytes = 0
 
 
 def _measure_post(content: Message | list[Message]) -> int:

@@ -361,7 +361,8 @@ class LocalLogs(Logs):
         self._has_dropped = False
         for log in touched:
             if log.has_promised and gate is not None:
-                gate.require_fsync(log.replica.stream.config.name if log.has_changed_messages else NO_STREAM)
+                stream = log.replica.stream.config.name if log.has_changed_messages else NO_STREAM
+                gate.require_fsync(stream, log.body_store.segments.buffered_bytes)
             try:
                 if log.flush():
                     self._rolled.append(log)

@@ -25,6 +25,7 @@ from refjs.core.account.closed_counts import Tally
 from refjs.core.account.route import AccountReceivers, Route
 from refjs.core.account.subscription import AccountLink, Subscription
 from refjs.core.engine.backlog import SHORT_CHAIN, Backlog
+from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.connection import Connection, LeafOrigin
 from refjs.core.engine.decider import ANY_LEADER, Decider, decider_from_queue_groups
 from refjs.core.engine.fsync_gate import ANY_STREAM, NO_STREAM, FsyncGate, Post
@@ -294,7 +295,8 @@ class Router:
         self._rng = rng
         self.posts: list[Post] = []
         """The messages that the next call to ``deliver_server_messages`` will publish."""
-        self.fsyncs = FsyncGate()
+        self.congestion = Congestion()
+        self.fsyncs = FsyncGate(self.congestion)
         self._write_logs = write_logs
         self._backlog = backlog
         self._depth = 0

@@ -85,6 +85,8 @@ class RaftConfig:
     """
     window: int = 8
     """The maximum number of non-empty AppendEntries messages in flight to one follower."""
+    window_bytes: int = 4 << 20
+    """The maximum size of the entries in flight to one follower, not counting those that were batched."""
     snapshot_part: int = 64 * 1024
     """The size in bytes of each snapshot chunk."""
     snapshot_window: int = 4

@@ -192,6 +192,10 @@ class Store(ABC):
         """The size in bytes of the stored entries after the snapshot, or 0 if the store keeps nothing."""
         return 0
 
+    def size_after(self, index: int) -> int:
+        """Return the size in bytes of the stored entries after ``index``, which the snapshot must not cover."""
+        return 0
+
     def last_found(self) -> int:
         """Return the highest log index on disk, including entries after a damaged record, or 0 for an empty log."""
         return 0
@@ -408,6 +412,9 @@ class DiskStore(Store):
     @property
     def entries_size(self) -> int:
         return self.wal.records_size
+
+    def size_after(self, index: int) -> int:
+        return self.wal.size - (self.wal.record_offset(index + 1) or self.wal.size)
 
     def last_found(self) -> int:
         return self.wal.highest_known_index()

@@ -64,10 +64,11 @@ def _sync_progress_with_members(state: State) -> None:
 
 def replicate_to_all_followers(state: State) -> None:
     """Send each follower its missing entries or snapshot chunks, as far as flow control allows."""
+    window, window_bytes = state.config.window, state.config.window_bytes
     for peer, progress in state.progress.items():
         if progress.asked:
             _start_snapshot_transfer(state, progress)
-        while progress.next <= state.memory_log.last_index and progress.can_send_entries(state.config.window):
+        while progress.next <= state.memory_log.last_index and progress.can_send_entries(window, window_bytes):
             if not _replicate_to_follower(state, peer, progress):
                 break
         if progress.snapshot_transfer is not None:
@@ -111,7 +112,8 @@ def _replicate_to_follower(state: State, peer: ServerId, progress: Progress) -> 
     message = AppendEntries(state.config.me, peer, state.term, prev_index, prev_term, state.commit, entries)
     state.send(message)
     progress.commit_sent = state.commit
-    progress.sent(entries[-1].index)
+    size = len(entries[0].data)
+    progress.sent(entries[-1].index, size if size > state.config.batch_bytes else 0)
     return True
 
 

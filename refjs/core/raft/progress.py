@@ -34,6 +34,7 @@ class Progress:
         "fenced",
         "heard_at",
         "in_flight",
+        "large_in_flight",
         "match",
         "mode",
         "next",
@@ -50,19 +51,23 @@ class Progress:
         self.asked = False  # whether the follower requested a snapshot, even though its log may be complete
         self.beats = 0  # the number of heartbeats since the snapshot transfer last made progress
         self.in_flight: list[int] = []  # the last entry index of each message in flight, in replicate mode
+        self.large_in_flight: dict[int, int] = {}  # the size of each of these that exceeds the batch size, by index
         self.commit_sent = 0
         self.fenced = False  # whether the follower is recovering from data loss, so cannot become a voter
         self.heard_at = heard_at
 
-    def can_send_entries(self, window: int) -> bool:
-        """Return whether flow control allows the leader to send entries now."""
+    def can_send_entries(self, window: int, window_bytes: int = 0) -> bool:
+        """Return whether flow control allows the leader to send entries now. A ``window_bytes`` of 0 is no limit."""
         if self.mode is Mode.REPLICATE:
-            return len(self.in_flight) < window
+            is_full = len(self.large_in_flight) > 0 and 0 < window_bytes <= sum(self.large_in_flight.values())
+            return len(self.in_flight) < window and not is_full
         return not self.waiting
 
-    def sent(self, last_index: int) -> None:
-        """Record that the leader sent entries up to ``last_index``."""
+    def sent(self, last_index: int, large_size: int = 0) -> None:
+        """Record that the leader sent entries up to ``last_index``, or one large entry of ``large_size`` bytes."""
         if self.mode is Mode.REPLICATE:
+            if large_size:
+                self.large_in_flight[last_index] = large_size
             self.in_flight.append(last_index)
             self.next = last_index + 1
         else:
@@ -74,7 +79,7 @@ class Progress:
         if advanced:
             self.match = match
         while self.in_flight and self.in_flight[0] <= match:
-            del self.in_flight[0]
+            self.large_in_flight.pop(self.in_flight.pop(0), 0)
         if self.mode is Mode.PROBE and match >= self.match:
             self.become_replicate()
         self.next = max(self.next, self.match + 1)
@@ -101,7 +106,7 @@ class Progress:
     def become_replicate(self) -> None:
         """Switch to replicate mode, which pipelines entries starting after the match index."""
         self.mode, self.next, self.waiting = Mode.REPLICATE, self.match + 1, False
-        self.in_flight, self.snapshot_transfer = [], None
+        self.in_flight, self.large_in_flight, self.snapshot_transfer = [], {}, None
 
     def become_snapshot(self, snapshot_transfer: SnapshotTransfer) -> None:
         """Switch to snapshot mode, which sends no entries until the transfer completes or is abandoned."""
@@ -125,7 +130,7 @@ class Progress:
         copy = Progress(self.next, self.heard_at)
         copy.match, copy.mode, copy.waiting, copy.beats = self.match, self.mode, self.waiting, self.beats
         copy.in_flight, copy.commit_sent, copy.asked = self.in_flight.copy(), self.commit_sent, self.asked
-        copy.fenced = self.fenced
+        copy.fenced, copy.large_in_flight = self.fenced, self.large_in_flight.copy()
         copy.snapshot_transfer = None if self.snapshot_transfer is None else self.snapshot_transfer.fork()
         return copy
 

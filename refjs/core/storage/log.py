@@ -39,6 +39,8 @@ class Log(ABC, Generic[E]):
 
     fault: str = ""
     """The reason why the log could not be opened, or an empty string if the log is open."""
+    is_overloaded: bool = False
+    """Whether so many proposals await their commit that the stream must refuse publishes (STR-PUB-010)."""
     has_journal: bool = False
     """Whether ``record_last_seq_change`` must be called for each entry."""
     took_format_5: bool = False
@@ -103,7 +105,7 @@ class Log(ABC, Generic[E]):
         return False
 
     def request_compaction(self) -> None:
-        """Make ``needs_compaction`` true however short the log is, unless the log manages its own compaction."""
+        """Have the log compacted however short it is. Only a metadata log follows this request."""
 
     def compact(self, snapshot: bytes) -> None:
         """Replace all entries with ``snapshot``, which is the state after applying all committed entries."""

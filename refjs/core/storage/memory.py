@@ -28,6 +28,10 @@ class MemoryDisk:
         """Return up to ``size`` bytes of the file ``name``, starting at offset ``at``."""
         return bytes(self._files.get(name, b"")[at : at + size])
 
+    def measure_files(self) -> int:
+        """Return the total size of the files."""
+        return sum([len(file) for file in self._files.values()])
+
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Overwrite the bytes at offset ``at`` in the file ``name`` with ``data``."""
         self._files[name][at : at + len(data)] = data

@@ -15,18 +15,41 @@ from refjs.core.wire.leaf_info import LeafInfo, parse_info
 from refjs.server.connection import Host, SocketConnection
 
 
+class _LeafSocket(SocketConnection):
+    """The reading side of a connection between a leaf node and its hub."""
+
+    def __init__(self, host: Host) -> None:
+        super().__init__(host)
+        self._parser = LeafParser(host.max_payload)
+        self._unparsed = 0
+        """The bytes that the parser has received since the last turn."""
+
+    def apply_current_limits(self) -> None:
+        self._parser.max_payload = self._host.max_payload
+
+    def _parse(self, data: bytes) -> list[LeafOperation]:
+        self._unparsed += len(data)
+        return [] if self._closing else self._parser.feed(data)
+
+    def _forward(self, operations: list[LeafOperation]) -> None:
+        size, self._unparsed = self._unparsed, 0
+        self._host.turn(LeafReceived(self._conn, operations))
+        if self._await_drained_backlog(size, self._resume_after_drain):
+            self._transport.pause_reading()
+
+    def _resume_after_drain(self) -> None:
+        if not self._closing:
+            self._transport.resume_reading()
+
+
 @final
-class LeafConnection(SocketConnection):
+class LeafConnection(_LeafSocket):
     """An inbound leaf node connection, accepted on the leaf node port or the WebSocket port."""
 
     def __init__(self, host: Host, kind: ConnectionKind = ConnectionKind.LEAF) -> None:
         super().__init__(host)
         self._kind = kind
         self.tag = "lid_ws" if kind is ConnectionKind.LEAF_WEBSOCKET else "lid"
-        self._parser = LeafParser(host.max_payload)
-
-    def apply_current_limits(self) -> None:
-        self._parser.max_payload = self._host.max_payload
 
     def greet(self, tls: TlsState | None) -> None:
         self._host.turn(LeafOpened(self._conn, *self._peer, self._kind, tls))
@@ -36,15 +59,15 @@ class LeafConnection(SocketConnection):
 
     def data_received(self, data: bytes) -> None:
         """Parse data from a leaf node, and pass all operations in the data to the broker as a single event."""
-        operations = self._parser.feed(data) if not self._closing else []
+        operations = self._parse(data)
         if operations:
             if self._settings.tracer is not None:
                 self._settings.tracer.trace_leaf_incoming(self._name, operations)
-            self._host.turn(LeafReceived(self._conn, operations))
+            self._forward(operations)
 
 
 @final
-class HubConnection(SocketConnection):
+class HubConnection(_LeafSocket):
     """An outbound leaf node connection to a hub.
 
     The hub sends INFO first, and this server replies with CONNECT after an optional TLS handshake. The future
@@ -56,7 +79,6 @@ class HubConnection(SocketConnection):
 
     def __init__(self, host: Host) -> None:
         super().__init__(host)
-        self._parser = LeafParser(host.max_payload)
         loop = asyncio.get_running_loop()
         self.greeting: asyncio.Future[LeafInfo] = loop.create_future()
         self.over: asyncio.Future[Nanos] = loop.create_future()
@@ -65,9 +87,6 @@ class HubConnection(SocketConnection):
         self._retry_after: Nanos = 0
         self._joined = False
         self._early: list[LeafOperation] = []
-
-    def apply_current_limits(self) -> None:
-        self._parser.max_payload = self._host.max_payload
 
     def greet(self, tls: TlsState | None) -> None:
         """Do nothing, because a leaf node must wait for the hub's INFO before it sends anything."""
@@ -87,7 +106,7 @@ class HubConnection(SocketConnection):
 
         The hub's first INFO resolves the future ``greeting``, and all other operations are passed to the broker.
         """
-        operations = self._parser.feed(data) if not self._closing else []
+        operations = self._parse(data)
         if not operations:
             return
         if self._settings.tracer is not None:
@@ -95,7 +114,7 @@ class HubConnection(SocketConnection):
         if self._joined:
             if data.find(b"INFO ") >= 0:  # Searching the raw bytes for INFO is faster than checking each operation.
                 self._learn_hub_urls_from_info(operations)
-            self._host.turn(LeafReceived(self._conn, operations))
+            self._forward(operations)
             return
         greeting = operations[0]
         if not self.greeting.done() and isinstance(greeting, InfoGiven):

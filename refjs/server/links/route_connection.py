@@ -34,6 +34,8 @@ from refjs.core.types.units import Nanos
 from refjs.server.connection import Host, SocketConnection
 
 DUPLICATE: Final = "Duplicate Route"
+BACKLOG_FULL: Final = 8 << 20
+"""The size of the write buffer at which the publishers of routed messages are paused. They continue at half of it."""
 _CONGESTED_BYTES: Final = (3, 4)
 _ANSWER_SECONDS: Final = 5.0
 _RETRANSMITS: Final = 2
@@ -194,6 +196,10 @@ class RouteConnection(SocketConnection):
         self.out_msgs += outgoing.count
         self.out_bytes += len(data)
         self.send(data)
+
+    def is_backlog_undrained(self) -> bool:
+        """Return whether the publishers that the full write buffer has paused must still wait."""
+        return not self._closing and 2 * self.pending() > BACKLOG_FULL
 
     def ping(self) -> None:
         """Send a PING to the peer."""

@@ -16,11 +16,13 @@ from typing import Final, NamedTuple, Protocol, final
 from refjs.core.broker.clients.static_users import is_bcrypt_hash
 from refjs.core.cluster import frames
 from refjs.core.cluster.bootstrap import Bootstrap
-from refjs.core.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived
+from refjs.core.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived, SendPeer
 from refjs.core.cluster.hello import Hello, duplicate_name_error, incompatibility_reason
 from refjs.core.cluster.messages import PeerMessage
 from refjs.core.engine.cluster_state import RouteView
+from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Effect, Event
+from refjs.core.engine.router import RouteTo
 from refjs.core.types.log_line import Level
 from refjs.core.types.rules_level import REQUIRED_RULES
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
@@ -29,7 +31,7 @@ from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
 from refjs.server.links.leafnodes import UNCOMPRESSED
-from refjs.server.links.route_connection import DUPLICATE, AcceptedRoute, DialedRoute, RouteConnection
+from refjs.server.links.route_connection import BACKLOG_FULL, DUPLICATE, AcceptedRoute, DialedRoute, RouteConnection
 from refjs.server.links.route_remote import RouteRemote, host_port_of, parse_route_url
 from refjs.server.listen import (
     BACKLOG,
@@ -43,6 +45,7 @@ from refjs.server.listen import (
 )
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ClusterConfig
+from refjs.server.paused_publishers import PausedPublishers
 
 _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2
@@ -233,6 +236,9 @@ class Routes:
             route = self._links.get(peer)
             if route is not None:
                 route.send_to_peers(outgoing)
+                # Raft has its own flow control, and a slow follower must not hold up a stream's publishers.
+                if route.pending() > BACKLOG_FULL and _routes_message_to(peer, effects):
+                    self._node.congestion.persists = route.is_backlog_undrained
         return here
 
     def stop_advertising(self) -> Endpoints:
@@ -266,6 +272,16 @@ class Routes:
     @congested.setter
     def congested(self, value: bool) -> None:
         self._node.congested = value
+
+    @property
+    def congestion(self) -> Congestion:
+        """The full backlog to which the latest turn has added, if any."""
+        return self._node.congestion
+
+    @property
+    def paused_publishers(self) -> PausedPublishers:
+        """The connections that wait for a backlog to drain."""
+        return self._node.paused_publishers
 
     @property
     def max_payload(self) -> int:
@@ -527,3 +543,9 @@ class Routes:
                 route.ping()
         self._bootstrap_and_notify_peers()
         self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._ping_peers_and_close_stale)
+
+
+def _routes_message_to(peer: str, effects: Sequence[NodeEffect]) -> bool:
+    return any(
+        isinstance(each, SendPeer) and each.peer == peer and isinstance(each.message, RouteTo) for each in effects
+    )

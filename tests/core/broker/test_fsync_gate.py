@@ -184,3 +184,17 @@ def test_message_loop_pauses_although_each_hop_has_its_own_turn(name: str) -> No
         client.send(wire.pub(f"$JS.API.CONSUMER.MSG.NEXT.S.{consumer}".encode(), ENDLESS_PULL, b"s.a"))
     client.send(wire.pub(b"s.a", b"x"))
     assert ask(client, "STREAM.DELETE.S")["success"]
+
+
+def test_publisher_is_paused_while_the_disk_lags(server: SlowServer) -> None:
+    """The embedder learns of the backlog during a slow fsync, and the backlog has drained when the next one starts."""
+    congestion = server.broker.engine.router.congestion
+    for _ in range(4):
+        server.publish("s", body=bytes(1 << 20))
+    assert congestion.persists is None
+    server.publish("s", body=bytes(1 << 20))
+    persists = server.broker.engine.router.congestion.persists
+    assert persists is not None
+    assert persists()
+    server.turn(DiskSynced(server.tickets.pop()))
+    assert not persists()

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from random import Random
 from typing import Any, Final
 
 import pytest
 
+from refjs.core.cluster.events import NodeEvent
 from refjs.core.raft.config import RaftRules
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
 from tests.core.cluster.test_restores import download_backup, invite, upload
-from tests.support.cluster_net import Client, ClusterNet, cluster
+from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
 SECRET: Final = b"the body of a message"
 
@@ -193,3 +195,36 @@ def test_replicas_agree_after_random_scaling_restarts_and_crashes(seed: int) -> 
     net.run(8 * SECOND)
     assert net.connect("n1").api("CONSUMER.NAMES.S")["consumers"] == ["C"]
     assert (len(net.digests("S")), len(set(net.digests("S")))) == (3, 1)
+
+
+@pytest.mark.long
+@pytest.mark.req("CLU-REC-012", "CLU-CHG-001")
+def test_large_stream_moves_to_the_disk_and_back_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No turn writes half of the stream, and the changes that clients make meanwhile are in the copy."""
+    net, client = filled(1, compact_entries=8, retain_entries=0)
+    for _ in range(160):
+        client.store("S", bytes(128 << 10))
+    holder, step, written = net.leader("/S-"), net.step, list[int]()
+
+    def measure_step(name: str, event: NodeEvent) -> None:
+        before = net.disks[name].measure_files()
+        step(name, event)
+        written.append(net.disks[name].measure_files() - before)
+
+    monkeypatch.setattr(net, "step", measure_step)
+    files = net.find_raft_groups("/S-")[holder].memory_files
+    assert files is not None
+    client.ask("$JS.API.STREAM.UPDATE.S", json.dumps(config(3)).encode())
+    for seq in range(1, 6):
+        client.ask("$JS.API.STREAM.MSG.DELETE.S", b'{"seq":%d}' % seq)
+        client.ask("S", b"new")
+        net.run(LATENCY)
+    net.run(10 * SECOND)
+    assert max(written) < 10 << 20
+    assert servers_with_bodies(net) == []
+    client = restart(net, *net.names)
+    assert (count_messages(client), len(set(net.digests("S")))) == (165, 1)
+    client.api("STREAM.UPDATE.S", config(1))
+    net.run(10 * SECOND)
+    assert max(disk.measure_files() for disk in net.disks.values()) < 1 << 20
+    assert client.api("STREAM.MSG.GET.S", {"seq": 100})["message"]["seq"] == 100

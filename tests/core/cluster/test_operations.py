@@ -552,3 +552,21 @@ def test_a_stream_accepts_publishes_soon_after_all_servers_restart(seed: int) ->
         net.start_server_with_routes(name)
     net.run(3_600 * MILLISECOND)
     assert net.connect("n1").store("s.x", timeout=100 * MILLISECOND)["seq"] == 1
+
+
+@pytest.mark.req("CLU-MET-008", "STR-DEL-001")
+@pytest.mark.parametrize("is_purge", [False, True])
+def test_deleted_stream_leaves_no_configuration_on_any_disk(*, is_purge: bool) -> None:
+    """Every server compacts its metadata log soon after a deletion, even one that was down at the time."""
+    net = cluster(security=SECURITY)
+    absent = net.followers()[0]
+    client, admin = net.connect(net.leader(), "a"), net.connect(net.leader(), "s")
+    create(client, num_replicas=3, description="confidential")
+    net.reconnect(absent)
+    net.kill(absent)
+    net.run(10 * SECOND)
+    assert "error" not in (admin.api("ACCOUNT.PURGE.A") if is_purge else client.api("STREAM.DELETE.S"))
+    net.run(12 * SECOND)
+    net.start(absent)
+    net.run(15 * SECOND)
+    assert [name for disk in net.disks.values() for name in disk.list("") if b"confidential" in disk.read(name)] == []

@@ -490,3 +490,18 @@ def test_message_lost_during_a_key_change_is_not_counted_as_pending() -> None:
     assert sorted(held(copy)) == [1, 2, 3, 5]
     assert copy.replica.consumers["C"].num_pending == 4
     copy.replica.check_invariants()
+
+
+@pytest.mark.req("STR-DEL-001")
+@pytest.mark.parametrize("restarts", [False, True])
+def test_deleted_stream_leaves_no_configuration_on_the_disk(*, restarts: bool) -> None:
+    """The metadata log is compacted soon after a deletion, even if the server restarts first."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    client = connect(server)
+    assert "error" not in ask(client, "STREAM.CREATE.S", {"name": "S", "description": "confidential"})
+    assert "error" not in ask(client, "STREAM.DELETE.S")
+    if restarts:
+        server.restart()
+    server.advance("11s")
+    assert [name for name in disk.list("") if b"confidential" in disk.read(name)] == []

@@ -15,6 +15,7 @@ CLAIMS_DIGEST: Final = 2
 CLAIMS_RECORD: Final = 3
 RESPONDER: Final = 4
 CONSUMERS: Final = 5
+BACKLOG: Final = 6
 """The topics of notes. A server ignores a note whose topic it does not know."""
 
 

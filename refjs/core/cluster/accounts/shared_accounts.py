@@ -9,6 +9,7 @@ from refjs.core.cluster.accounts.consumer_lists import ConsumerLists
 from refjs.core.cluster.accounts.notes import NoteReceiver, Notes
 from refjs.core.cluster.accounts.responders import RemoteResponders
 from refjs.core.cluster.accounts.usage import ClusterUsage
+from refjs.core.cluster.backpressure import Backpressure
 from refjs.core.cluster.events import SendPeer
 from refjs.core.cluster.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
 from refjs.core.cluster.roster import Roster
@@ -35,7 +36,8 @@ class SharedAccounts:
         self.usage = ClusterUsage(notes, broker)
         responders = RemoteResponders(notes, broker.engine, broker.sharing.answers)
         self.consumer_lists = ConsumerLists(notes, broker, lists)
-        self._receivers: list[NoteReceiver] = [self.usage, responders, self.consumer_lists]
+        self.backpressure = Backpressure(notes, broker)
+        self._receivers: list[NoteReceiver] = [self.usage, responders, self.consumer_lists, self.backpressure]
         self._sync: ClaimSync | None = None
         broker.accounts.add_watcher(self.usage)
         broker.accounts.add_watcher(responders)

@@ -81,9 +81,9 @@ class JetStream(AccountWatcher):
         self.meta: Log[MetaEntry]
         self.meta, held = engine.logs.open_meta()
         engine.accounts.add_watcher(self)
+        self._keeper = MetadataCompaction(engine, self.meta, self.snapshot)
         for _, entry in held:
             self._replay_metadata_entry(entry)
-        self._keeper = MetadataCompaction(engine, self.meta, self.snapshot)
         self.apply_committed_metadata()
         self._keeper.schedule_if_needed()
         if self.meta.leads():
@@ -315,6 +315,9 @@ class JetStream(AccountWatcher):
 
     def _apply_metadata_entry(self, entry: MetaEntry) -> ApiError | None:
         """Apply a committed metadata entry, or return an error if an earlier entry has made the entry invalid."""
+        if isinstance(entry, RemoveStream):
+            known = self.streams.get(entry.account)
+            self._keeper.note_stream_deleted(max(len(self._groups), 0 if known is None else len(known.assignments)))
         if isinstance(entry, RaiseRules):
             self._adopt_rules(entry.rules)
             return None

@@ -342,6 +342,9 @@ class StreamHost(SweptStream):
         if (self.engine.gates.closed or self._held.messages) and self._held.hold_if_needed(message):
             return True
         router, reply = self.engine.router, message.reply
+        if self.log.is_overloaded:
+            self._refuse_publish(reply, table.STREAM_TOO_MANY_REQUESTS)
+            return True
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
         is_plain = not (
             message.header_size
