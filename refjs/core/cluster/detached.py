@@ -219,7 +219,7 @@ class DetachedMember:
         self._logs = logs = DetachedLogs(options, disk, keys, rng.split(), now)
         self._compaction = GroupCompaction(logs.cluster, logs.member.compact_entries)
         self.broker = Broker(
-            options, now=now, seed=rng.next64(), logs=logs, crypto=crypto, outside=outside, process=process
+            options, now=now, seed=rng.next64(), disk=disk, logs=logs, crypto=crypto, outside=outside, process=process
         )
         assert self.broker.jetstream is not None, "a server with a store must have JetStream"
         self.broker.engine.cluster_view.rules = read_stored_rules(logs.cluster.groups[META])  # It may rejoin.

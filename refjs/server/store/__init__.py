@@ -1,6 +1,5 @@
 """The checks that run on a store directory before JetStream opens it.
 
-- ``default_directory``: chooses the store directory if none is configured
 - ``opening``: opens the store directory, after the following steps
 - ``moving``: moves a store out of the temporary directory
 - ``foreign``: recognizes the files of nats-server

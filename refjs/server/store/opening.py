@@ -6,9 +6,9 @@ from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import Level
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
+from refjs.server.machine.default_store import find_temporary_store
 from refjs.server.machine.files import FileDisk
 from refjs.server.options import ServerOptions
-from refjs.server.store.default_directory import find_temporary_store
 from refjs.server.store.foreign import nats_server_data_warning
 from refjs.server.store.moving import move_former_store
 

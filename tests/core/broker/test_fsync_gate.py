@@ -187,14 +187,15 @@ def test_message_loop_pauses_although_each_hop_has_its_own_turn(name: str) -> No
 
 
 def test_publisher_is_paused_while_the_disk_lags(server: SlowServer) -> None:
-    """The embedder learns of the backlog during a slow fsync, and the backlog has drained when the next one starts."""
+    """The embedder learns of the backlog during a slow fsync, and the backlog drains with the next one."""
     congestion = server.broker.engine.router.congestion
     for _ in range(4):
         server.publish("s", body=bytes(1 << 20))
     assert congestion.persists is None
-    server.publish("s", body=bytes(1 << 20))
+    for _ in range(4):
+        server.publish("s", body=bytes(1 << 20))
     persists = server.broker.engine.router.congestion.persists
     assert persists is not None
     assert persists()
-    server.turn(DiskSynced(server.tickets.pop()))
+    server.finish_fsyncs()
     assert not persists()
