@@ -17,7 +17,7 @@ from refjs.core.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND, Nanos
-from refjs.server.machine.default_store import find_default_store
+from refjs.server.default_store import find_default_store
 from refjs.server.ports import ANY_HOST, DEFAULT_PORT
 
 VERSION: Final = DEFAULT.release

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import Level
+from refjs.server.default_store import find_temporary_store
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
-from refjs.server.machine.default_store import find_temporary_store
 from refjs.server.machine.files import FileDisk
 from refjs.server.options import ServerOptions
 from refjs.server.store.foreign import nats_server_data_warning

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, final
 
 from refjs.core.broker.broker import Broker
+from refjs.core.cluster.accounts.backpressure import Backpressure
 from refjs.core.cluster.accounts.consumer_lists import ConsumerLists
 from refjs.core.cluster.accounts.notes import NoteReceiver, Notes
 from refjs.core.cluster.accounts.responders import RemoteResponders
 from refjs.core.cluster.accounts.usage import ClusterUsage
-from refjs.core.cluster.backpressure import Backpressure
 from refjs.core.cluster.events import SendPeer
 from refjs.core.cluster.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
 from refjs.core.cluster.roster import Roster
