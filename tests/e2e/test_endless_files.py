@@ -58,7 +58,7 @@ def test_endless_file_is_refused_in_one_sentence(tmp_path: Path, words: str) -> 
 
     ran = _run(words, tmp_path)
 
-    [sentence] = [line for line in (ran.stdout + ran.stderr).splitlines() if not line.endswith("valid.")]
+    [sentence] = [line for line in (ran.stdout + ran.stderr).splitlines() if not line.startswith("Valid vector")]
     assert ran.returncode != 0
     assert " mib" in sentence.lower() or "file too large" in sentence
 
