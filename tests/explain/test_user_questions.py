@@ -231,7 +231,7 @@ def test_failed_write_is_explained_by_the_full_disk(hub: LocalHub) -> None:
 @pytest.mark.parametrize("is_stream_synced", [False, True])
 def test_lost_message_is_explained_by_the_power_failure(hub: LocalHub, is_stream_synced: bool) -> None:  # noqa: FBT001
     """A power failure explains a lost message, even after another message has taken its sequence."""
-    with hub.create(frozen=True) as server:
+    with hub.create(frozen=True, without=["synced-acks"]) as server:
         if is_stream_synced:
             asyncio.run(create_and_publish(server.url))
             server.advance("5m")

@@ -200,7 +200,7 @@ def test_repeated_naks_cause_repeated_redeliveries(policy: str) -> None:
 
 def test_standalone_server_acking_before_sync_is_flagged(monkeypatch: pytest.MonkeyPatch) -> None:
     """The early ack is flagged although the power never fails."""
-    monkeypatch.setattr("sim.world.disk.SimDisk.sync_now", lambda _disk: None)
+    monkeypatch.setattr("refjs.core.engine.fsync_gate.FsyncGate.require_fsync", lambda *_: None)
 
     outcome = run(SCENARIOS["fuzz"], 1, busy(1))
 

@@ -131,7 +131,10 @@ def test_an_exception_names_the_request_and_the_assertion() -> None:
     with apply_mutants(
         mutant_from_patch(Patch("refjs.core.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))
     ):
-        (finding,) = played(1, ACKS).result.verdicts[0].findings
+        # Without an fsync after each request, the periodic audit falls on a client's turn.
+        setup = Setup(1, 50_000, routes_end=True, quicker=8, snapshot_entries=3, sync_interval="2m")
+        plan = Plan(1, 60_000, (), (Play(5_000, "x1", (ACKS,), 1, 0),), setup)
+        (finding,) = run(SCENARIOS["traces"], 1, plan).result.verdicts[0].findings
 
     assert re.match(r"n1 handling .*PUB \S+ \w from a client: expected no exception, but at 5\.\d+ s, ", finding)
     assert "the assertion `num_pending == expected` failed" in finding
