@@ -174,7 +174,7 @@ class GroupedClusterView(ClusterView):
         if refused is not None or has_same_placement(decode_stream_config(assignment.config), wanted):
             return refused
         chosen = self._logs.choose(wanted, self._servers_to_keep_after_update(assignment, wanted))
-        return chosen if isinstance(chosen, ApiError) else None
+        return chosen if isinstance(chosen, ApiError) and not _only_drops_placement(assignment, wanted) else None
 
     def _check_max_bytes_increase(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
         """Return an error if one of a stream's servers cannot reserve the increase in ``max_bytes`` (CLU-CHG-008)."""
@@ -204,7 +204,7 @@ class GroupedClusterView(ClusterView):
         keep = sorted(self._servers_to_keep_after_update(assignment, wanted), key=lambda peer: peer != leader)
         chosen = self._logs.choose(wanted, keep)
         if isinstance(chosen, ApiError):
-            return []
+            return assignment.peers if _only_drops_placement(assignment, wanted) else []
         return assignment.peers if sorted(chosen) == sorted(assignment.peers) else chosen
 
     def hand_over(self, group: str, wish: Placement) -> ApiError | None:
@@ -303,6 +303,12 @@ def _build_desired_placement_info(assignment: AssignStream, group: Group) -> Des
     if group.progress is not None:
         desired.stage, desired.description = group.progress.stage, group.progress.description
     return desired
+
+
+def _only_drops_placement(assignment: AssignStream, wanted: StreamConfig) -> bool:
+    """Return whether an update removes a stream's placement, so that its present servers still do (CLU-CHG-004)."""
+    known = decode_stream_config(assignment.config)
+    return wanted.placement is None and known.placement is not None and wanted.num_replicas == known.num_replicas
 
 
 def _group_monitoring_info(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:

@@ -147,6 +147,20 @@ def test_placement_update_does_not_assume_tags_of_an_unseen_server(tagged: tuple
         assert answer["error"]["err_code"] == 10005
 
 
+@pytest.mark.req("CLU-CHG-004")
+def test_update_that_removes_the_placement_needs_no_further_server() -> None:
+    """The stream has three replicas, and only two servers are left in the cluster."""
+    net = cluster(security=SECURITY, haste=4, tags={name: ["ssd"] for name in ("n1", "n2", "n3")})
+    client = net.connect("n1", "a")
+    create(client, num_replicas=3, placement={"tags": ["ssd"]})
+    assert net.connect("n1", "s").api("SERVER.REMOVE", {"peer": "n3"})["success"]
+    net.run(20 * SECOND)
+    answer = client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
+    assert "placement" not in answer["config"]
+    assert keepers(net) == ["n1", "n2"]
+    assert "seq" in client.store("s")
+
+
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-004")
 def test_wiped_server_is_not_elected_by_another_empty_replica() -> None:
     """Its own vote also comes from an empty log, so both wait for the third, which has the acknowledged message."""
