@@ -43,10 +43,10 @@ _OLD_REPLICA: Final = """
 import sys
 from refjs.replica.entries import GroupCodec
 from refjs.replica.replica import Replica
-from refjs.stream.entries import Expire
+from refjs.storage.store_format import FORMAT
 from refjs.types.profile import DEFAULT
 
-assert not hasattr(Expire(0), "rules"), "this must be the older version"
+assert FORMAT < 11, "this must be the older version"
 for line in sys.stdin:
     snapshot, entry = map(bytes.fromhex, line.split())
     replica = Replica.restore(snapshot, DEFAULT)
