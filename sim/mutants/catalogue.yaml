@@ -913,7 +913,7 @@
 - name: a mirror ignores a gap in its deliveries
   story: Messages that were lost on their way to the mirror are never fetched again.
   module: refjs.core.jetstream.streams.sources
-  function: SourceReader._receive
+  function: SourceReader._handle_delivery_or_status
   sound: delivered.consumer_seq != self._delivery + 1
   faulty: delivered.consumer_seq != self._delivery + 1 and self.key != MIRROR
   killed_by: [P12]

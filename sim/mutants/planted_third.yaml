@@ -104,7 +104,7 @@
 - name: a mirror or source accepts a skipped consumer sequence
   story: A mirror or source requests a new consumer after a repeated consumer sequence, but not after a skipped one.
   module: refjs.core.jetstream.streams.sources
-  function: SourceReader._receive
+  function: SourceReader._handle_delivery_or_status
   sound: delivered.consumer_seq != self._delivery + 1
   faulty: delivered.consumer_seq <= self._delivery
 # A full discard-new stream rejects a publish with a message ID, and the client retries after a purge. The client gets a

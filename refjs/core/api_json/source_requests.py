@@ -5,13 +5,15 @@ The format of the request is specified by STR-MIR-009 and STR-SRC-007.
 
 from __future__ import annotations
 
+from base64 import b64decode
 from dataclasses import field
 from typing import Final, final
 
-from refjs.core.api_json.fields import INT, TEXT, UINT64, Struct, decode_leniently
-from refjs.core.errors.table import ApiError
+from refjs.core.api_json.fields import INT, TEXT, TIME, UINT64, Struct, decode_leniently
+from refjs.core.errors.table import CLUSTER_NOT_AVAIL, ApiError
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.json_members import Members
+from refjs.core.types.message import StoredMessage
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import SECOND, Nanos, Seq
 
@@ -27,6 +29,8 @@ _CONFIG: Final = Struct("", {"ack_policy": TEXT})
 _ANSWER: Final = Struct(
     "", {"name": TEXT, "error": _ERROR, "config": _CONFIG, "delivered": _POSITION, "num_pending": UINT64}
 )
+_MESSAGE: Final = Struct("", {"subject": TEXT, "seq": UINT64, "hdrs": TEXT, "data": TEXT, "time": TIME})
+_GET_ANSWER: Final = Struct("", {"error": _ERROR, "message": _MESSAGE})
 
 
 @final
@@ -104,6 +108,28 @@ class CopyAnswer:
     num_pending: int = 0
     flow_control: bool = False
     """Whether the consumer uses flow control replies to acknowledge delivered messages."""
+
+
+def decode_original(body: bytes) -> StoredMessage | None:
+    """Decode the response to a STREAM.MSG.GET request, or return None if the origin is temporarily unavailable.
+
+    Any other error, and an invalid response, gives a message with the sequence 0.
+    """
+    record, missing = decode_leniently(body, _GET_ANSWER), StoredMessage(0, 0, b"", 0, b"")
+    error = None if isinstance(record, str) else record.get_record("error")
+    if not body or (error is not None and error.get_integer("err_code") == CLUSTER_NOT_AVAIL.code):
+        return None
+    message = None if isinstance(record, str) else record.get_record("message")
+    if message is None:
+        return missing
+    try:
+        block, payload = b64decode(message.get_string("hdrs")), b64decode(message.get_string("data"))
+    except ValueError:
+        return missing
+    subject = message.get_string("subject").encode(errors="replace")
+    return StoredMessage(
+        message.get_integer("seq"), message.get_time("time") or 0, subject, len(block), block + payload
+    )
 
 
 def decode_copy_response(body: bytes) -> CopyAnswer:

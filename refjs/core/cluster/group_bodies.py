@@ -440,6 +440,9 @@ class GroupBodies(BodyStore):
     def mark_record_unindexed(self, location: int) -> None:
         self.stream_bodies.mark_record_unindexed(location)
 
+    def mark_all_unused_as_stray(self) -> None:
+        self.stream_bodies.mark_all_unused_as_stray()
+
     def merge_damaged_copies(self, location: int, other: int) -> bytes:
         return self.stream_bodies.merge_damaged_copies(location, other)
 

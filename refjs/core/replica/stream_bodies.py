@@ -70,6 +70,9 @@ class StreamBodies(BodyStore):
     def mark_record_unindexed(self, location: int) -> None:
         self.segments.mark_for_secure_erase(location)
 
+    def mark_all_unused_as_stray(self) -> None:
+        self.segments.usage.mark_all_unused_as_stray()
+
     def read(self, location: int) -> bytes:
         return self.read_body_and_origin_location(location)[0]
 

@@ -84,6 +84,9 @@ class BodyStore(ABC):
     def mark_record_unindexed(self, offset: int) -> None:  # noqa: B027 - only files need a secure delete
         """Record that the record at ``offset`` holds message data that the index does not refer to."""
 
+    def mark_all_unused_as_stray(self) -> None:  # noqa: B027 - only files need a secure delete
+        """Record that any unused record may hold message data, because a damaged copy no longer names its original."""
+
     def max_secure_delete_rewrite_size(self) -> int:
         """Return the size of the largest file that a secure delete may have to write again."""
         return 0

@@ -22,6 +22,8 @@ MIRROR: Final = ""
 
 A stream with sources uses one key per source, built by ``origins.source_key``.
 """
+_TIMED: Final = " "
+"""The prefix of an encoded key whose position has the fields of format 11. No stream name contains a space."""
 
 
 @final
@@ -33,9 +35,12 @@ class Copied:
     empty if the origin stream's server does not report stream identities.
 
     From ``RULES_8``, a mirror adds the message's ID to its duplicate window. The message has a level of its own.
+
+    ``origin_time`` and ``offset`` need ``RULES_11``. ``Position`` explains them. ``previous`` and ``seq`` include the
+    offset, so they keep rising even if the origin uses its sequences again.
     """
 
-    __slots__ = ("identity", "key", "message", "previous", "rules", "seq")
+    __slots__ = ("identity", "key", "message", "offset", "origin_time", "previous", "rules", "seq")
 
     def __init__(self, key: str, previous: Seq, seq: Seq, identity: bytes, message: Publish) -> None:
         self.key = key
@@ -44,6 +49,8 @@ class Copied:
         self.identity = identity
         self.message = message
         self.rules: RulesLevel = ORIGINAL_RULES
+        self.origin_time: Nanos = 0
+        self.offset = 0
 
 
 @final
@@ -65,13 +72,19 @@ class Unexpected:
 
 @final
 class Position:
-    """The last sequence that was copied from an origin stream, and the identity of that stream."""
+    """The last sequence that was copied from an origin stream, and the identity of that stream.
 
-    __slots__ = ("identity", "seq")
+    ``origin_time`` is the time at which the origin stored that message, or 0 if it is unknown. ``seq`` exceeds the
+    origin's own sequence by ``offset``, which is 0 unless the origin has used sequences again (STR-SRC-015).
+    """
 
-    def __init__(self, seq: Seq, identity: bytes) -> None:
+    __slots__ = ("identity", "offset", "origin_time", "seq")
+
+    def __init__(self, seq: Seq, identity: bytes, origin_time: Nanos = 0, offset: int = 0) -> None:
         self.seq = seq
         self.identity = identity
+        self.origin_time = origin_time
+        self.offset = offset
 
 
 @final
@@ -102,7 +115,7 @@ class Positions:
 
     def record_last_copied(self, entry: Copied) -> None:
         """Record that the message in ``entry`` is the last message copied from its origin stream."""
-        self._known[entry.key] = Position(entry.seq, entry.identity)
+        self._known[entry.key] = Position(entry.seq, entry.identity, entry.origin_time, entry.offset)
 
     def rebuild_from_headers(self, messages: list[StoredMessage]) -> None:
         """Rebuild the last copied sequence of each source from ``Nats-Stream-Source`` headers (STR-SRC-007).
@@ -123,9 +136,13 @@ class Positions:
         """Append the canonical encoding of the last copied sequence of every origin stream."""
         writer.u64(len(self._known))
         for key in sorted(self._known):
-            writer.text(key)
-            writer.u64(self._known[key].seq)
-            writer.blob(self._known[key].identity)
+            position = self._known[key]
+            writer.text(_TIMED + key if position.origin_time else key)
+            writer.u64(position.seq)
+            writer.blob(position.identity)
+            if position.origin_time:
+                writer.i64(position.origin_time)
+                writer.u64(position.offset)
 
     @classmethod
     def decode_from(cls, reader: Reader) -> Positions:
@@ -133,7 +150,9 @@ class Positions:
         positions = cls()
         for _ in range(reader.count()):
             key = reader.text()
-            positions._known[key] = Position(reader.u64(), reader.blob())
+            position = positions._known[key.removeprefix(_TIMED)] = Position(reader.u64(), reader.blob())
+            if key.startswith(_TIMED):
+                position.origin_time, position.offset = reader.i64(), reader.u64()
         return positions
 
 
@@ -148,6 +167,9 @@ def write_copied_entry(writer: Writer, entry: Copied) -> None:
     writer.u64(message.header_size)
     writer.blob(message.body)
     writer.i64(message.timestamp)
+    if entry.origin_time:
+        writer.i64(entry.origin_time)
+        writer.u64(entry.offset)
 
 
 def read_copied_entry(reader: Reader) -> Copied:
@@ -156,4 +178,7 @@ def read_copied_entry(reader: Reader) -> Copied:
     subject: Subject = reader.blob()
     header_size, body = reader.u64(), reader.blob()
     timestamp: Nanos = reader.i64()
-    return Copied(key, previous, seq, identity, Publish(subject, header_size, body, timestamp))
+    entry = Copied(key, previous, seq, identity, Publish(subject, header_size, body, timestamp))
+    if not reader.at_end():
+        entry.origin_time, entry.offset = reader.i64(), reader.u64()
+    return entry

@@ -35,6 +35,7 @@ RULES_11: Final = 11
 """A delivery that no ack wait would repeat awaits a confirmation (CON-DLV-011).
 
 An ack under the policy ``all`` keeps the ack floor below every unacknowledged delivery (CON-ACK-004).
+A copied message has its origin's time, so that a reused sequence can be recognised (STR-SRC-015).
 """
 
 REQUIRED_RULES: Final = RULES_10

@@ -116,6 +116,7 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
         use_format_8(ask, kept_as)
         use_format_9(ask, kept_as)
         use_format_10(ask, kept_as)
+        use_format_11(ask, kept_as)
 
 
 def use_format_7(ask: Ask, kept_as: Json) -> None:
@@ -189,6 +190,22 @@ def use_format_10(ask: Ask, kept_as: Json) -> None:
     for name in copies:
         assert any(api(ask, f"STREAM.MSG.GET.{name}", {"last_by_subj": "ended.a"}).get("error") for _ in range(2000))
         assert "error" not in api(ask, f"STREAM.UPDATE.{name}", {"name": name, **config})
+
+
+def use_format_11(ask: Ask, kept_as: Json) -> None:
+    """Store confirmed deliveries, and an ack under the policy ``all``. The copies above have their origins' times."""
+    assert "error" not in api(ask, "STREAM.CREATE.SENT", {"name": "SENT", "retention": "interest", **kept_as})
+    for policy in ("none", "all"):
+        consumer = {"durable_name": policy, "ack_policy": policy}
+        assert "error" not in api(ask, f"CONSUMER.CREATE.SENT.{policy}", {"stream_name": "SENT", "config": consumer})
+    for number in range(3):
+        ask("SENT", b"%d" % number, b"")
+    for _ in range(2):
+        ask("$JS.API.CONSUMER.MSG.NEXT.SENT.none", b"", b"")
+        last = ask("$JS.API.CONSUMER.MSG.NEXT.SENT.all", b"", b"")
+    assert last is not None
+    ask(last.reply.decode(), b"+ACK", b"")
+    assert any(api(ask, "STREAM.INFO.SENT")["state"]["messages"] == 1 for _ in range(1000))
 
 
 def leave_strays(ask: Ask, kept_as: Json) -> None:

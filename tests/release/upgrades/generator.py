@@ -120,7 +120,8 @@ class _Draft:
 
     def _create_consumer(self) -> None:
         name, subject = self._chance.choice("CD"), self._chance.choice(["", "", "", "%.a", "%.t.>"])
-        config: Object = {"durable_name": name, "ack_policy": "explicit", "filter_subject": subject}
+        policy = self._chance.choice(["explicit", "explicit", "all", "none"])
+        config: Object = {"durable_name": name, "ack_policy": policy, "filter_subject": subject}
         self._builder.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": config})
 
     def _consume(self) -> None:

@@ -25,10 +25,14 @@ from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.core.jetstream.streams.direct_get import direct_get_subscriptions
+from refjs.core.jetstream.streams.lost_copies import LostCopies, Origin
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
+from refjs.core.jetstream.streams.stream_identity import COPIED_UNTIL
 from refjs.core.jetstream.streams.subject_mapping import make_transform
+from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
-from refjs.core.stream.copied import MIRROR, Copied, PassOver, Unexpected
+from refjs.core.storage.log import Log
+from refjs.core.stream.copied import MIRROR, Copied, PassOver, Position, Unexpected
 from refjs.core.stream.entries import Publish, Refused
 from refjs.core.stream.expiry import parse_ttl
 from refjs.core.stream.origins import source_filter_subjects, source_key, with_source_header, without_origin_headers
@@ -37,10 +41,10 @@ from refjs.core.subject.account_hash import short_hash
 from refjs.core.types.config import StreamConfig, StreamSource
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.log_line import Level
-from refjs.core.types.message import Message
+from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo, StreamInfo
-from refjs.core.types.rules_level import RULES_8
+from refjs.core.types.rules_level import RULES_8, RULES_11
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -75,6 +79,8 @@ def _highest_api_level_index(profile: Profile) -> int:
 class SourcingGroup(StreamGroup):
     """The additional operations that a mirror or source needs from the stream that it copies messages into."""
 
+    log: Log[GroupEntry]
+
     @abstractmethod
     def transformed_subject(self, subject: Subject) -> Subject:
         """Return the subject under which a message is stored, after applying the stream's subject transform."""
@@ -82,6 +88,10 @@ class SourcingGroup(StreamGroup):
     @abstractmethod
     def check_can_store(self, message: Publish) -> ApiError | None:
         """Return an error if the stream cannot currently store ``message``, and otherwise None."""
+
+    @abstractmethod
+    def resume_after_unreadable_message(self) -> None:
+        """Continue the deliveries and schedules that waited for an unreadable message."""
 
 
 @unique
@@ -99,13 +109,15 @@ class SourceReader(Worker):
     """Copies messages from one origin stream; ``key`` identifies the source, or is ``MIRROR`` for a mirror."""
 
     __slots__ = (
-        "_account", "_answering", "_delivery", "_early", "_engine", "_error", "_failures", "_flow", "_group", "_heard",
-        "_held", "_held_until", "_identity", "_in_flight", "_is_new_origin", "_kind", "_lag", "_level", "_made",
-        "_name", "_phase", "_seq", "_stalls", "_subscriptions", "_timer", "_transforms", "_unheard", "_was_refused",
-        "key", "source",
+        "_account", "_answering", "_delivery", "_early", "_engine", "_error", "_failures", "_flow", "_gated", "_group",
+        "_heard", "_held", "_held_until", "_identity", "_in_flight", "_is_new_origin", "_kind", "_lag", "_level",
+        "_made", "_name", "_offset", "_origin_time", "_phase", "_seq", "_stalls", "_subscriptions", "_timer",
+        "_transforms", "_unheard", "_was_refused", "key", "source",
     )  # fmt: skip
 
-    def __init__(self, engine: Engine, account: Account, group: SourcingGroup, source: StreamSource, key: str) -> None:
+    def __init__(  # noqa: PLR0915 - one statement per field
+        self, engine: Engine, account: Account, group: SourcingGroup, source: StreamSource, key: str
+    ) -> None:
         self.source = source
         self.key = key
         self._engine = engine
@@ -137,8 +149,13 @@ class SourceReader(Worker):
         """The consumer sequence of the last accepted delivery."""
         self._seq: Seq = 0
         """The sequence, in the origin stream, of the last message that was copied or proposed for copying."""
+        self._origin_time: Nanos = 0
+        self._offset = 0
+        """These two fields describe the same message, as in ``Position``."""
         self._early: list[Message] = []
         """The messages that the origin stream delivered before it responded to the request to create the consumer."""
+        self._gated: deque[Message] = deque()
+        """The messages that wait for a removal. Flow control requests wait too, which bounds their number."""
         self._in_flight: deque[Seq] = deque()
         self._held: Publish | None = None
         """The copied message that the destination stream had no room to store."""
@@ -177,19 +194,20 @@ class SourceReader(Worker):
         position = self._group.replica.positions.copied_position(self.key)
         active = -1 if self._heard is None else self._engine.now - self._heard
         reports_origin = position is not None and self.key != MIRROR and self._engine.profile.sources_report_origin
-        seq = position.seq if reports_origin and position is not None else 0
+        seq = position.seq - position.offset if reports_origin and position is not None else 0
         error = self._error or (table.SOURCE_CONSUMER_FLOW_CONTROL_STALLED if self._stalls >= _STALLS_MAX else None)
         return SourceInfo(self.source, self._lag, active, seq, "" if error is None else error.to_json())
 
     def lag(self) -> int:
         """Return the known number of messages in the origin stream that have not been copied yet."""
-        return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight)
+        return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight) + len(self._gated)
 
     def _close_subscriptions(self) -> None:
         for subscription in self._subscriptions:
             self._account.unsubscribe(subscription)
         self._subscriptions = []
         self._early = []
+        self._gated.clear()
         self._flow, self._stalls = b"", 0
         if self._unheard:
             self._engine.unwatch_interest(self._unheard, self)
@@ -250,7 +268,8 @@ class SourceReader(Worker):
         position = self._group.replica.positions.copied_position(self.key)
         if position is not None and position.identity == self._identity:
             self._is_new_origin = False
-        self._seq = 0 if position is None or self._is_new_origin else position.seq
+        last = Position(0, b"") if position is None or self._is_new_origin else position
+        self._seq, self._origin_time, self._offset = last.seq - last.offset, self._find_origin_time(last), last.offset
         inbox = b"$JSC.R." + self._engine.rng.token(_TOKEN)
         deliver = self._choose_deliver_subject()
         self._subscriptions = [
@@ -261,7 +280,10 @@ class SourceReader(Worker):
         level = _LEVELS[self._level]
         pairs = [(b"Nats-Required-Api-Level", level)] if level else []
         if level == _LEVELS[0]:
-            pairs.append((IDENTITY, position.identity if position is not None and not self._is_new_origin else b""))
+            pairs.append((IDENTITY, last.identity))
+        if self._origin_time > 0:
+            only = b" " + last.identity if self._waits_for_recreated_origin() else b""
+            pairs.append((COPIED_UNTIL, b"%d%b" % (self._origin_time, only)))
         block = headers.build(b"", pairs) if pairs else b""
         if self.source.consumer is not None:
             self._send_api_request(f"CONSUMER.RESET.{self.source.name}.{self.source.consumer.name}", inbox, block, b"")
@@ -276,6 +298,23 @@ class SourceReader(Worker):
         is_first = self._heard is None and not self._failures and self.source.external is None
         may_be_electing = is_first and not self._engine.cluster_view.is_standalone
         self._enter_phase_with_timeout(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else _ANSWER_MAX)
+
+    def _detects_reused_seqs(self) -> bool:
+        return self._engine.profile.sources_report_origin and self._engine.cluster_view.rules >= RULES_11
+
+    def _find_origin_time(self, last: Position) -> Nanos:
+        """Return when the origin stored the last copied message, or 0. A mirror's own message has that time too."""
+        if last.origin_time or self.key != MIRROR or not self._detects_reused_seqs():
+            return last.origin_time
+        message = self._group.replica.stream.store.get(last.seq)
+        return 0 if message is None else message.ts
+
+    def _waits_for_recreated_origin(self) -> bool:
+        """Return whether this is a mirror that keeps its position if a client creates the origin again (STR-SRC-008).
+
+        An external origin is different: a standalone server loses a memory stream in every restart.
+        """
+        return self.key == MIRROR and self.source.external is None
 
     def _copy_request(self, deliver: Subject) -> CopyRequest:
         request = CopyRequest(self.source.name, self._name, deliver.decode(), source_filter_subjects(self.source))
@@ -294,13 +333,16 @@ class SourceReader(Worker):
         prefix = external.deliver.encode() if external is not None and external.deliver else b"$JS"
         return b"%b.%b.%b" % (prefix, self._kind[:1].encode(), self._engine.rng.token(_TOKEN))
 
-    def _send_api_request(self, tokens: str, reply: Subject, block: bytes, body: bytes) -> None:
-        """Send a request to the JetStream API that serves the origin stream."""
+    def _build_api_subject(self, tokens: str) -> Subject:
         external = self.source.external
         prefix = external.api if external is not None and external.api else "$JS.API"
         subject = f"{prefix}.{tokens}".encode()
-        if self._account.mappings is not None:
-            subject = self._account.mappings.map_subject(subject, self._engine.rng)
+        mappings = self._account.mappings
+        return subject if mappings is None else mappings.map_subject(subject, self._engine.rng)
+
+    def _send_api_request(self, tokens: str, reply: Subject, block: bytes, body: bytes) -> None:
+        """Send a request to the JetStream API that serves the origin stream."""
+        subject = self._build_api_subject(tokens)
         if reply and not self._unheard and not self._account.has_interest(subject):
             self._unheard = subject
             self._engine.watch_interest(subject, self)
@@ -353,8 +395,9 @@ class SourceReader(Worker):
         self._delivery = answer.consumer_seq
         # nats-server does not retry a refused message, so a retry must not raise the last sequence (STR-MIR-014).
         may_skip, self._was_refused = self.key == MIRROR and not self._was_refused, False
-        if may_skip and self._group.replica.stream.store.last_seq < answer.stream_seq <= LAST_COPIED:
-            self._group.propose(PassOver(answer.stream_seq))
+        skipped = answer.stream_seq + self._offset
+        if may_skip and self._group.replica.stream.store.last_seq < skipped <= LAST_COPIED:
+            self._group.propose(PassOver(skipped))
         self._enter_phase_with_timeout(_Phase.MESSAGES, _SILENCE_MAX)
         early, self._early = self._early, []
         for message in early:
@@ -370,6 +413,25 @@ class SourceReader(Worker):
         if self._phase is not _Phase.MESSAGES:
             return True
         self._heard = self._engine.now
+        if self._gated or self._awaits_removal():
+            if not self._gated:
+                self._group.gate.defer_read(self._release_gated_messages)
+            self._gated.append(message)
+        else:
+            self._handle_delivery_or_status(message)
+        return True
+
+    def _awaits_removal(self) -> bool:
+        """Return whether a copy would be added to a counter's total that may be about to be removed (STR-LIM-015)."""
+        return self._group.gate.end > 0 and self._group.replica.stream.config.allow_msg_counter
+
+    def _release_gated_messages(self) -> None:
+        while self._gated and not self._awaits_removal():
+            self._handle_delivery_or_status(self._gated.popleft())
+        if self._gated:
+            self._group.gate.defer_read(self._release_gated_messages)
+
+    def _handle_delivery_or_status(self, message: Message) -> None:
         delivered = parse_ack_subject(message.reply)
         if delivered is None:
             self._control(message.reply, message.headers())
@@ -378,16 +440,18 @@ class SourceReader(Worker):
         else:
             self._delivery, self._stalls = delivered.consumer_seq, 0
             self._lag = delivered.pending
-            if delivered.seq > self._seq:
+            if delivered.seq > self._seq or 0 < self._origin_time < delivered.ts:
                 self._copy_message(message, delivered.seq, delivered.ts)
-        return True
 
     def _copy_message(self, copied: Message, seq: Seq, ts: Nanos) -> None:
         """Convert a message from the origin to its stored form and propose it to the stream's log."""
         subject, header_size, body = copied.subject, copied.header_size, copied.body
-        previous, self._seq = self._seq, seq
+        previous = self._seq + self._offset
+        if seq <= self._seq:
+            self._continue_after_reused_seq(previous, seq)
+        self._seq, self._origin_time = seq, ts if self._detects_reused_seqs() else 0
         if self.key == MIRROR:
-            if seq > LAST_COPIED:
+            if seq + self._offset > LAST_COPIED:
                 self._close_subscriptions()
                 self._retry_after_api_error(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
                 return
@@ -396,7 +460,7 @@ class SourceReader(Worker):
             ts = self._group.timestamp()
             reports_origin = subject if self._engine.profile.source_reports_subject else b""
             header_size, body = with_source_header(self.key, seq, reports_origin, self._identity, header_size, body)
-        message = Publish(self._group.transformed_subject(self._transform_subject(subject)), header_size, body, ts)
+        message = Publish(self.subject_of_copy(subject), header_size, body, ts)
         stream = self._group.replica.stream
         if stream.config.subject_delete_marker_ttl:
             message = stream.raise_ttl(message, parse_ttl(headers.get(body[:header_size], b"Nats-TTL")))
@@ -404,13 +468,35 @@ class SourceReader(Worker):
         if refused is not None:
             self._pause_copying(message, refused)
             return
-        self._in_flight.append(seq)
+        self._in_flight.append(seq + self._offset)
         if stream.config.allow_rollup_hdrs:
             raise_rules_if_ends_schedule(self._engine, message)
-        entry = Copied(self.key, previous, seq, self._identity, message)
+        entry = Copied(self.key, previous, seq + self._offset, self._identity, message)
+        entry.origin_time, entry.offset = self._origin_time, self._offset
         if self.key == MIRROR and stream.config.duplicate_window > 0:
             entry.rules = RULES_8
         self._group.propose(entry, self._on_proposal_applied)
+
+    def _continue_after_reused_seq(self, previous: Seq, seq: Seq) -> None:
+        """Count on from ``previous``, because the origin has stored a new message at ``seq`` again (STR-SRC-015)."""
+        last = max(previous, self._group.replica.stream.store.last_seq) if self.key == MIRROR else previous
+        self._offset = last + 1 - seq
+        text = f'JetStream stream "{self.source.name}" has lost messages and uses sequence {seq} again'
+        self._engine.log_rate_limited(Level.WARN, f"{text}; stream {self._log_label()} copies the new messages")
+
+    def has_origin_seqs(self) -> bool:
+        """Return whether the copies still have the sequences of their originals."""
+        return not self._offset
+
+    def request_original(self, seq: Seq, reply: Subject) -> None:
+        """Ask the origin for its message ``seq``."""
+        self._engine.router.post(
+            self._account, self._build_api_subject(f"STREAM.MSG.GET.{self.source.name}"), reply, 0, b'{"seq":%d}' % seq
+        )
+
+    def subject_of_copy(self, subject: Subject) -> Subject:
+        """Return the subject under which a message of the origin is stored."""
+        return self._group.transformed_subject(self._transform_subject(subject))
 
     def _transform_subject(self, subject: Subject) -> Subject:
         for transform in self._transforms:
@@ -486,6 +572,20 @@ class Sources:
         self._account = account
         self._group = group
         self._readers: dict[str, SourceReader] = {}
+        self._lost = LostCopies(engine, account, group, self._resume_after_repair)
+
+    def _resume_after_repair(self) -> None:
+        self._group.log.begin_checkpoint()  # No log entry names the new place of a restored body.
+        self._group.resume_after_unreadable_message()
+
+    def take_over_lost_copy(self, loss: LostMessage) -> bool:
+        """Return whether the stream has an origin. If so, the message is now restored from it, or given up."""
+        readers = list(self._readers.values())
+        if readers:
+            is_sole = len(readers) == 1 and not self._group.replica.stream.config.subjects
+            only = readers[0]
+            self._lost.add(loss, Origin(only.key, only.request_original, only.subject_of_copy) if is_sole else None)
+        return len(readers) > 0
 
     def follow(self, config: StreamConfig) -> None:
         """Start and stop copying from origin streams to match the mirror or sources in ``config``."""
@@ -506,13 +606,14 @@ class Sources:
         for reader in self._readers.values():
             reader.stop(for_good=for_good)
         self._readers = {}
+        self._lost.stop()
 
     def mirror_direct_subscriptions(self, config: StreamConfig, receive: Receiver) -> list[Subscription]:
         """Return the subscriptions with which a mirror answers direct get requests for its origin (STR-MIR-012)."""
 
         def receive_where_current(message: Message) -> bool:
             reader = self._readers.get(MIRROR)
-            lag = _LAG_MAX if reader is None else reader.lag()
+            lag = _LAG_MAX if reader is None or not reader.has_origin_seqs() else reader.lag()
             return lag < _LAG_MAX and receive(message)
 
         mirror = config.mirror

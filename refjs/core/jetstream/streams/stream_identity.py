@@ -1,4 +1,8 @@
-"""Stream identities, which let a mirror or source detect that its origin was deleted and recreated (CON-SRC-003)."""
+"""Stream identities, which let a mirror or source detect that its origin was deleted and recreated (CON-SRC-003).
+
+An origin that has lost messages keeps its identity, and can use their sequences again. A copy therefore also names the
+time of its last message, and the origin starts the copy's consumer at the first later one (STR-SRC-015).
+"""
 
 from __future__ import annotations
 
@@ -6,9 +10,15 @@ from typing import Final
 
 from refjs.core.errors.table import CONSUMER_STREAM_IDENTITY_MISMATCH, ApiError
 from refjs.core.replica.metadata_entries import AssignStream
+from refjs.core.stream.search import first_seq_since_time
+from refjs.core.stream.store import MessageStore
+from refjs.core.types.digits import parse_u64
+from refjs.core.types.units import Seq
 from refjs.core.wire import headers
 
 _HEADER: Final = b"Nats-Stream-Identity"
+COPIED_UNTIL: Final = b"Refjs-Copied-Until"
+"""The header with that time. It may be followed by a space and the identity of the only stream that it concerns."""
 
 
 def identity_of(assignment: AssignStream) -> bytes:
@@ -24,6 +34,16 @@ def has_identity_header(block: bytes) -> bool:
 def identity_header_block(assignment: AssignStream) -> bytes:
     """Build a header block that contains the stream's identity."""
     return headers.build(b"", [(_HEADER, identity_of(assignment))])
+
+
+def find_first_uncopied_seq(request: bytes, assignment: AssignStream, store: MessageStore, start: Seq) -> Seq:
+    """Return ``start``, at which a copy wants to continue, or an earlier sequence that the stream has used again."""
+    text, _, identity = ((headers.get(request, COPIED_UNTIL) if request else None) or b"").partition(b" ")
+    until = parse_u64(text)
+    if until is None or start <= 1 or identity not in (b"", identity_of(assignment)):
+        return start
+    last = store.get(start - 1)
+    return start if last is not None and last.ts == until else min(start, first_seq_since_time(store, until + 1))
 
 
 def check_identity_header(request: bytes, assignment: AssignStream) -> ApiError | None:
