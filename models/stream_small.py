@@ -16,7 +16,7 @@ from typing import Final, final
 
 from refjs import reference
 from refjs.core.storage.codec import Reader, Writer
-from refjs.core.stream.entries import DeleteMessage, Expire, Publish, Purge, StreamEntry
+from refjs.core.stream.entries import DeleteMessage, Expire, Purge, StreamEntry
 from refjs.core.stream.snapshot import read_stream, write_stream
 from refjs.core.stream.stream import Stream
 from refjs.core.types.profile import DEFAULT
@@ -131,9 +131,7 @@ class SmallStream(Model[int]):
         self, before: Known, entry: StreamEntry, model: reference.Stream, expected: Reply, label: str
     ) -> int:
         stream = read_stream(Reader(before.data), DEFAULT)
-        answered = to_reference_reply(
-            stream.publish(entry, wanted=True) if isinstance(entry, Publish) else stream.apply(entry)
-        )
+        answered = to_reference_reply(stream.apply(entry))
         fault = self._find_violation(before, stream, model)
         if answered != expected:
             fault = (

@@ -43,8 +43,8 @@ class DataTimer(NamedTuple):
 def stream_and_consumer_timers(host: StreamHost) -> Iterator[DataTimer]:
     """Yield the data timers that are set for a stream and its consumers. Only the stream's leader has any."""
     timers = (
-        ("expiry", host._expiry.timer),
-        ("schedule", host._scheduler._timer),
+        ("expiry", host.expiry.timer),
+        ("schedule", host.scheduler._timer),
         ("batch", host._batches._timer),
         ("batch", host.fast_batches._timer),
     )
@@ -87,7 +87,7 @@ def shift_real_timers(broker: Broker, by: Nanos) -> None:
     timers = broker.engine.timers
     unmoved = {broker._sync_timer}
     for host in list_stream_hosts(broker):
-        unmoved.update((host._expiry.timer, host._scheduler._timer, host._batches._timer, host.fast_batches._timer))
+        unmoved.update((host.expiry.timer, host.scheduler._timer, host._batches._timer, host.fast_batches._timer))
         for consumer in host.consumers.values():
             unmoved.add(consumer._timer)
             _shift_consumer_timers(consumer, by)

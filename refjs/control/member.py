@@ -133,8 +133,7 @@ class Member:
 
     def machine(self, options: BrokerOptions, dependencies: Dependencies) -> Member:
         """Take over the options for the core. The sandbox starts the core after all members have their ports."""
-        # Incremental work needs a running clock, and a test gains nothing from it.
-        self._options = replace(options, server_name=self.name, incremental=False)
+        self._options = replace(options, server_name=self.name)
         self._dependencies = dependencies
         return self
 
@@ -148,7 +147,7 @@ class Member:
         return None
 
     def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` at once. A test server removes no messages in steps."""
+        """Call ``read`` at once. The sandbox has finished each removal, unless a fault keeps it from finishing."""
         read()
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:

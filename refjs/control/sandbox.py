@@ -192,6 +192,14 @@ class Sandbox:
 
     def run(self) -> None:
         """Do all work that is due at ``now``, write the output to the sockets, and set the timer."""
+        self._run_due_turns()
+        while self._is_stream_busy():  # A test sees the result of a long operation, and none of its steps.
+            self._run_due_turns()
+        for member in self.members:
+            member.flush()
+        self._set_timer()
+
+    def _run_due_turns(self) -> None:
         self.deliver_peer_messages()
         while self._scheduled and self._scheduled[0][0] <= self.now:
             heappop(self._scheduled)[2]()
@@ -201,9 +209,13 @@ class Sandbox:
             if due is not None and due <= self.now:
                 member.turn(DeadlineReached())
                 self.deliver_peer_messages()
-        for member in self.members:
-            member.flush()
-        self._set_timer()
+
+    def _is_stream_busy(self) -> bool:
+        """Return whether a stream is in the middle of a long operation that can continue without time passing."""
+        if not any(each.is_running and each.broker.engine.gates.closed for each in self.members):
+            return False
+        deadlines = [*map(Member.next_timer_deadline, self.members), *[each[0] for each in self._scheduled[:1]]]
+        return any(due is not None and due <= self.now for due in deadlines)
 
     def run_pending_work(self) -> None:
         """Call ``run`` from outside an event, in such a way that an internal error stops only this test server."""

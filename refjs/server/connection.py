@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.engine.congestion import Congestion
-from refjs.core.engine.events import Event
+from refjs.core.engine.events import Event, OutputChanged
 from refjs.core.types.log_line import Level
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, ConnId, Nanos
@@ -24,6 +24,8 @@ _MAPPED_IPV4: Final = "::ffff:"
 _CONGESTED_BYTES: Final = (3, 4)
 """Publishers are throttled when a subscriber's write buffer exceeds this fraction of ``max_pending``."""
 _CHUNK: Final = 1 << 16
+_OUTPUT_FULL: Final = 4 << 20
+"""The size of a write buffer above which the broker delivers no stored messages, until half of it has drained."""
 _GRACE_BYTES: Final = 1 << 16
 """The input that a connection may add to full backlogs before it is paused. This spares a light publisher."""
 _LOOK_SECONDS: Final = 0.1
@@ -88,6 +90,7 @@ class SocketConnection(asyncio.Protocol):
         self._excess = 0
         """The size of the write buffer when it was last found to exceed ``max_pending``."""
         self._congesting_bytes = 0
+        self._is_output_full = False
 
     def apply_current_limits(self) -> None:
         """Give the current limits to the connection's parser, which is a part of the core."""
@@ -195,6 +198,27 @@ class SocketConnection(asyncio.Protocol):
         # Check for a slow consumer only if no write deadline timer is running or the write buffer is half full.
         if waiting and (self._watch is None or waiting > self._settings.limits.max_pending // 2):
             self._throttle_if_peer_is_slow(waiting)
+        if waiting and not self._is_output_full and waiting > self._find_output_limit():
+            self._is_output_full = True
+            asyncio.get_running_loop().call_soon(self._report_full_output)  # The effects of a turn are being performed.
+
+    def _find_output_limit(self) -> int:
+        return min(_OUTPUT_FULL, self._settings.limits.max_pending // 2)
+
+    def _name_route_peer(self) -> str:
+        """Return the name of the other server if this connection is a route."""
+        return ""
+
+    def _report_full_output(self) -> None:
+        self._host.turn(OutputChanged(self._conn, is_full=True, peer=self._name_route_peer()))
+        self._host.paused_publishers.resume_when_drained(self._is_output_undrained, self._report_drained_output)
+
+    def _is_output_undrained(self) -> bool:
+        return not self._closing and 2 * self.pending() > self._find_output_limit()
+
+    def _report_drained_output(self) -> None:
+        self._is_output_full = False
+        self._host.turn(OutputChanged(self._conn, is_full=False))
 
     def pending(self) -> int:
         """Return the number of bytes in the write buffer."""

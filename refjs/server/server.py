@@ -521,7 +521,6 @@ class Server:
             bounds=self._capacity.jetstream_bounds(self.options.js),
             headers=not self.options.no_header_support,
             passwords_outside=True,
-            incremental=True,
             security=security,
             xkey=self._keys.xkey,
             leaf=self._leafnodes.options_for_broker() if self._leafnodes is not None else LeafOptions(),

@@ -60,6 +60,8 @@ class Driver(Generic[B, C]):
         """The lines that the broker has logged."""
         self.clients: dict[ConnId, C] = {}
         """The open connections."""
+        self.finishes_work = True
+        """Whether ``turn`` also runs the later turns of a long operation. If not, ``run_next_turn`` runs each."""
         self._parsers: dict[ConnId, Parser] = {}
         self._last_id = 0
 
@@ -94,7 +96,7 @@ class Driver(Generic[B, C]):
         assert time >= self.now, "time does not run backwards"
         while (due := self.broker.next_deadline()) is not None and due <= time:
             self.now = max(self.now, due)
-            self.turn(DeadlineReached())
+            self._run_turn(DeadlineReached())
         self.now = time
 
     def replace_broker(self, broker: B) -> None:
@@ -106,8 +108,21 @@ class Driver(Generic[B, C]):
     def turn(self, event: Event) -> None:
         """Pass one event to the broker and perform the actions that the broker requests.
 
-        An fsync that the broker requests completes instantly.
+        An fsync that the broker requests completes instantly. Work that takes several turns takes no time.
         """
+        self._run_turn(event)
+        while self.finishes_work and self.run_next_turn():
+            pass
+
+    def run_next_turn(self) -> bool:
+        """Run a turn if the broker has work that is due now, and return whether it had."""
+        due = self.broker.next_deadline()
+        if due is None or due > self.now:
+            return False
+        self._run_turn(DeadlineReached())
+        return True
+
+    def _run_turn(self, event: Event) -> None:
         events = [event]
         for each in events:  # The list grows while effects cause further events.
             for effect in self._step_broker(each):

@@ -12,9 +12,10 @@ from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.weakening import list_stream_hosts
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.stream.search import next_matching_message
+from refjs.core.stream.search import find_next_message
 from refjs.core.subject.grammar import matches
 from refjs.core.types.message import Message
+from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 from refjs.explain.rules.ack_mistakes import AckSubject
@@ -226,7 +227,7 @@ class Readers:
         name, data = f"the watcher of {printable(reader.name)}", stream.replica.stream
         if reader.start_seq is not None or last_seq:
             next_seq = max(reader.start_seq or 0, last_seq + 1)
-            if next_matching_message(data.store, list(reader.filters), next_seq) is not None:
+            if finish(find_next_message(data.store, list(reader.filters), next_seq)) is not None:
                 return Silence(f"{name} stopped receiving updates", could_be_done=False)
         silences = []
         for key, value in self._values.get(reader.stream, {}).items():

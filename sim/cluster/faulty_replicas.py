@@ -390,5 +390,5 @@ def treat_pending_as_acked(node: Node, group: str) -> None:
     jetstream = node.broker.jetstream
     host = None if jetstream is None or group == META else jetstream.local_replica_for_group(group)
     for consumer in [] if host is None else host.replica.consumers.values():
-        for delivery in consumer.unacked_seqs():
+        for delivery in list(consumer.unacked_seqs()):
             consumer.pending.remove(delivery)

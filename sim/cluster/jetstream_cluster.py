@@ -68,6 +68,7 @@ from sim.cluster.faulty_replicas import restore_stale_metadata, snapshot_metadat
 from sim.cluster.profiles import SAFE, KnownBug, Profile, ServerProfiles
 from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.cluster.read_batching import pop_merged_event
+from sim.cluster.small_sizes import get_turn_limits
 from sim.faults.targets import Reply
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
@@ -145,7 +146,7 @@ class _Machine(Machine[NodeEvent]):
         profile = self._cluster.profiles[me]
         options = self.configuration.broker_options(me)
         options.cluster_name = "sim"
-        options.incremental = self._cluster.as_served
+        options.turn = get_turn_limits()
         self.joins = self.joins or (self._cluster.has_grown and not self._server.disk.list(""))
         quicker = self._cluster.quicker
         cluster = ClusterOptions(
@@ -273,8 +274,6 @@ class _Machine(Machine[NodeEvent]):
         if self.node is None:
             return
         self.node.check_invariants()
-        for group in self.node.groups():
-            _finish_pending_recounts(self.node, group)
         self._check_disk_recovery(self.node)
         for group, state in _list_intact_state_machines(self.node):
             if state is not None:
@@ -353,6 +352,9 @@ class _Machine(Machine[NodeEvent]):
             seen = self._seen.get(group.name)
             if seen is None or seen.raft is not group.raft:
                 seen = self._observe_new_group(group.name, seen)
+            if group.is_paused:  # The replica may be in the middle of an entry, so only Raft can be judged.
+                observer.record_changes(seen, group.raft)
+                continue
             if self._cluster.as_served and seen.applied != group.raft.state.applied:
                 self._check_stream_invariants(node, group)
             if (
@@ -363,7 +365,6 @@ class _Machine(Machine[NodeEvent]):
                 state = _find_group_state_machine(jetstream, group.name)
                 if state is not None:
                     observer.record_state_digest(seen, group.raft, sha256(_serialize_state(state)).hexdigest())
-                    _finish_pending_recounts(node, group)
                     auditor.compare_replica_states(self._server.name, group.name, seen.applied, state)
             elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
                 host = jetstream.local_replica_for_group(group.name)
@@ -438,16 +439,8 @@ def _list_intact_state_machines(node: Node) -> list[tuple[Group, JetStream | Rep
     return [
         (each, _find_group_state_machine(jetstream, each.name))
         for each in node.groups()
-        if each.health <= ReplicaHealth.FENCED
+        if each.health <= ReplicaHealth.FENCED and not each.is_paused
     ]
-
-
-def _finish_pending_recounts(node: Node, group: Group) -> None:
-    """Finish any background recount of ``num_pending``, so that the value can be compared between replicas."""
-    jetstream = node.broker.jetstream
-    host = None if jetstream is None else jetstream.local_replica_for_group(group.name)
-    if host is not None:
-        host.replica.finish_pending_counts()
 
 
 def _compact_meta_log(node: Node) -> None:

@@ -1,8 +1,8 @@
 """Lowers internal size thresholds, so that a few dozen messages exercise code that normally needs thousands.
 
 With small thresholds, index pages are evicted and reloaded, segments are created and removed, and large operations run
-incrementally. Lowering the internal thresholds must not change any behaviour that clients can see. The size thresholds
-are not configurable, so this module temporarily patches the constants in the current process.
+incrementally. Lowering the internal thresholds must not change any behaviour that clients can see. The sizes of the
+storage are not configurable, so this module temporarily patches the constants in the current process.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from importlib import import_module
 from pkgutil import walk_packages
 from typing import Final
 
+from refjs.core.engine.turn import TurnLimits
 from refjs.support.core_build import COMPILED
 from sim.plans.plan import BadPlanError
 
@@ -23,7 +24,6 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     "refjs.core.stream.paging": {"_KEPT": 2, "_SPILLED_PER_STEP": 2},
     "refjs.core.stream.compaction": {"_PAGE_COST": 1},
     "refjs.core.stream.gaps": {"LONG_GAP": 8, "_PRUNE_MIN": 2},
-    "refjs.core.stream.incremental": {"_COUNTED_PAGES": 1},
     "refjs.core.stream.incremental_state": {"_FREED_AT_ONCE": 4},
     "refjs.core.stream.encoded_ids": {"_BLOCK": 3},
     "refjs.core.storage.segments": {"_COMPRESSED_MIN": 1},
@@ -47,23 +47,17 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
         "_PARTS_MAX": 2,
         "WASTE_MAX": 2_048,
     },
-    "refjs.core.engine.engine": {"_FREED_PER_TURN": 3},
-    "refjs.core.jetstream.streams.incremental": {"PART": 3, "_DENSE_PART": 2, "FEW": 5},
     "refjs.core.jetstream.streams.held_publishes": {"_HELD_MAX": 4},
-    "refjs.core.stream.search": {"_MANY": 4, "_NEAR": 1},
+    "refjs.core.stream.search": {"_NEAR": 1},
     "refjs.core.stream.counter": {"_DIGITS_AT_ONCE": 4},
     "refjs.core.storage.log": {"_LONG": 300},
     "refjs.core.consumer.request_queue": {"_LEFT_MAX": 2},
     "refjs.core.jetstream.consumers.delivery_order": {"RUN_MIN": 1},
-    "refjs.core.jetstream.consumers.pull_plan": {"_BATCH_MAX": 3},
-    "refjs.core.jetstream.consumers.push_delivery": {"_BATCH_MAX": 2, "_TURN_MAX": 4},
-    "refjs.core.jetstream.streams.direct_get": {"_TURN_BYTES": 100},
-    "refjs.core.jetstream.api.backup_sender": {"_PER_TURN": 1_024, "_PART": 256},
     "refjs.core.jetstream.backups.backup_content": {"_PIECE": 256, "_PART": 512},
-    "refjs.core.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 4},
-    "refjs.core.jetstream.api.subject_counts": {"_RUN": 2, "_SAMPLED": 2},
+    "refjs.core.types.steps": {"CHUNK": 2, "_RUN": 4, "_SAMPLED": 2},
 }
 """The replacement value of each constant, keyed by module and constant name."""
+_turn_limits: Final = [TurnLimits()]
 _PACKAGES: Final = (
     "refjs.core.stream",
     "refjs.core.consumer",
@@ -73,8 +67,13 @@ _PACKAGES: Final = (
 )
 
 
+def get_turn_limits() -> TurnLimits:
+    """Return the limits of a turn for a server that starts now, which are small inside ``small_sizes``."""
+    return _turn_limits[-1]
+
+
 @contextmanager
-def small_sizes() -> Iterator[None]:
+def small_sizes(sizes: Mapping[str, Mapping[str, int]] = SMALL) -> Iterator[None]:
     """Temporarily shrink the core's thresholds. Raise ``BadPlanError`` if the core is compiled."""
     if COMPILED:
         raise BadPlanError("small sizes require the uncompiled core: install refjs with REFJS_CORE=python")
@@ -83,15 +82,17 @@ def small_sizes() -> Iterator[None]:
             import_module(each.name)
     positions = [
         (space, name, space[name], small)
-        for module, constants in SMALL.items()
+        for module, constants in sizes.items()
         for name, small in constants.items()
         for space in _find_module_globals(module, name)
     ]
     for space, name, _, small in positions:
         space[name] = small
+    _turn_limits.append(TurnLimits(work=3, size=1_024))
     try:
         yield
     finally:
+        _turn_limits.pop()
         for space, name, usual, _ in positions:
             space[name] = usual
 

@@ -37,6 +37,7 @@ from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
 from sim.cluster.profiles import SAFE, ServerProfiles
+from sim.cluster.small_sizes import get_turn_limits
 from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError
@@ -61,9 +62,7 @@ The disk is checked again each time the number of steps doubles.
 class _Machine(Machine[Event]):
     """Runs a standalone broker on a simulated server."""
 
-    def __init__(
-        self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool, incremental: bool
-    ) -> None:
+    def __init__(self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool) -> None:
         self._auditor = auditor
         self._lagged = 0
         self._settled = 0
@@ -75,7 +74,6 @@ class _Machine(Machine[Event]):
         self._sync_always = sync_always
         self.sync_interval: Nanos = 0
         """The interval of the server's periodic fsync, or 0 for the default."""
-        self._incremental = incremental
         self.port = Port(server)
         self.configuration = Configuration()
         self._store = Store(server.name, server.disk, self.configuration.keys)
@@ -90,7 +88,7 @@ class _Machine(Machine[Event]):
         self._steps, self._last_promises = 0, {}
         options = self.configuration.broker_options(self._server.name)
         options.sync_always = self._sync_always and not self._server.disk.is_lax
-        options.incremental = self._incremental
+        options.turn = get_turn_limits()
         if self.sync_interval and not self.configuration.server.sync_interval_ms:
             options.sync_interval = self.sync_interval
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
@@ -108,8 +106,9 @@ class _Machine(Machine[Event]):
         self._steps += 1
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
             self._check_durable_before_reply(effects, self.broker.engine.router.fsyncs)
-        for host in self.stream_hosts() if self._incremental and disk.is_healthy else []:
-            self._auditor.check_invariants_if_due(self._server.name, host.assignment.group, host.replica)
+        for host in self.stream_hosts() if disk.is_healthy else []:
+            if not host.pause.is_on:
+                self._auditor.check_invariants_if_due(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
             self.check_disk_recovery()
         for effect in effects:
@@ -119,7 +118,8 @@ class _Machine(Machine[Event]):
         """Compare each file-backed stream with the state that a restart would recover from disk."""
         if self._server.disk.is_healthy and not self._server.disk.full:
             for host in self._file_stream_hosts():
-                self._auditor.check_standalone_recovery(self._store, host)
+                if not host.pause.is_on:
+                    self._auditor.check_standalone_recovery(self._store, host)
 
     def _check_durable_before_reply(self, effects: list[Effect], fsyncs: FsyncGate) -> None:
         """Check that stream changes are durable if the server responds to clients and awaits no fsync.
@@ -183,7 +183,7 @@ class _Machine(Machine[Event]):
 class StandaloneServer(Served):
     """A deployment that consists of one standalone server."""
 
-    def __init__(  # noqa: PLR0913 - the common deployment arguments plus standalone options
+    def __init__(
         self,
         world: World,
         network: Network,
@@ -192,7 +192,6 @@ class StandaloneServer(Served):
         actions: tuple[Action, ...],
         *,
         sync_always: bool = True,
-        incremental: bool = False,
     ) -> None:
         super().__init__(world, network, history, setup, actions)
         if setup.servers != 1:
@@ -204,7 +203,7 @@ class StandaloneServer(Served):
         self._profiles = ServerProfiles(setup, SAFE)
         if setup.sync_interval:
             sync_always = setup.sync_interval_ns == 0
-        self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, incremental=incremental)
+        self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always)
         self._machine.sync_interval = setup.sync_interval_ns or 0
         self._machine.give_up = self._kill_and_schedule_restart
         self._server.install(self._machine)

@@ -95,8 +95,8 @@
   story: After a failover or restart, messages expire only when another publish or a removal sets the timer.
   module: refjs.core.jetstream.streams.stream_host
   function: StreamHost._start_serving
-  sound: self._expiry.start()
-  faulty: self._expiry._is_running = True
+  sound: self.expiry.start()
+  faulty: self.expiry._is_running = True
 # An atomic batch with message IDs commits, but a failover loses the ack and the client sends the batch again. The
 # stream stores the batch twice.
 - name: a retried atomic batch is stored twice

@@ -309,9 +309,9 @@ def _deploy_cluster_or_standalone(
     """Build a standalone server if the setup has one server and no memory streams, and a cluster otherwise.
 
     A plan with memory streams needs a cluster, because a standalone server loses memory streams on restart. With
-    ``as_served``, servers run long operations incrementally and exchange encoded messages, as ``refjs serve`` does.
+    ``as_served``, the servers of a cluster exchange encoded messages, as ``refjs serve`` does.
     """
     in_memory = any(isinstance(each, AddStream | Vary) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:
-        return StandaloneServer(world, network, history, setup, actions, incremental=as_served)
+        return StandaloneServer(world, network, history, setup, actions)
     return JetStreamCluster(world, network, history, setup, actions, as_served=as_served)

@@ -97,7 +97,9 @@ _ALL: Final = (
     silent_corruption(),
 )
 
-_BY_NAME: Final = {scenario.name: scenario for scenario in (*_ALL, deliveries(), deliveries_standalone(), workloads(_ALL))}
+_BY_NAME: Final = {
+    scenario.name: scenario for scenario in (*_ALL, deliveries(), deliveries_standalone(), workloads(_ALL))
+}
 
 
 class _Scenarios(Mapping[str, Scenario]):

@@ -56,7 +56,7 @@ class _Scene:
     def __init__(self, seed: int, max_storage: int = -1, **config: object) -> None:
         owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
         security = SecurityConfig((owner, AccountConfig("SYS", users=(UserConfig("s", "s"),))), system_account="SYS")
-        self.net = ClusterNet(seed=seed, in_parts=True, haste=8, security=security)
+        self.net = ClusterNet(seed=seed, haste=8, security=security)
         self.net.elect()
         self.config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "allow_direct": True, **config}
         client = self.net.connect("n1", "a")
@@ -401,7 +401,7 @@ def test_last_step_of_an_expiry_check_is_not_taken_for_a_new_check() -> None:
 def _fill_standalone(max_age: int = 0, max_storage: int = -1) -> tuple[VirtualServer, VirtualClient]:
     """Return a standalone server with the streams ``S`` and ``T``, which got their messages at the same time."""
     owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
-    server = VirtualServer(BrokerOptions(incremental=True, security=SecurityConfig((owner,))))
+    server = VirtualServer(BrokerOptions(security=SecurityConfig((owner,))))
     client = enter(server, "a", "SUB answer 1", "SUB later 2")
     for name in "ST":
         assert "config" in ask(client, f"STREAM.CREATE.{name}", {"name": name, "max_age": max_age})
@@ -435,7 +435,7 @@ def test_expiry_check_takes_one_entry_while_a_reader_waits_for_all_streams() -> 
     """Otherwise, busy streams could keep ``/jsz`` waiting forever."""
     server, _ = _fill_standalone(max_age=SECOND)
     gates, seen = server.broker.engine.gates, list[int]()
-    other = ReadGate(gates, "B", lambda: None)
+    other = ReadGate(gates, "B")
     other.close("purge", 1)
     server.broker.run_after_removals(lambda: seen.append(len(gates.closed)))
     server.advance(SECOND + 250 * MILLISECOND - _COUNT + 2)

@@ -25,6 +25,7 @@ from refjs.core.engine.events import (
 )
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.raft.config import RaftRules
 from refjs.core.raft.state import Role
 from refjs.core.storage.cipher import Keyring, NoKeys
@@ -37,6 +38,7 @@ from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from refjs.core.wire.parser import Parser
 from refjs.server.machine.crypto import LibraryCrypto
+from sim.cluster.small_sizes import get_turn_limits
 
 __all__ = ["EPOCH", "LATENCY", "NO_RESPONDERS", "SYNC", "Client", "ClusterNet", "Loses", "cluster", "stocked_cluster"]
 
@@ -162,7 +164,7 @@ class ClusterNet(VirtualCluster):
         tags: dict[str, list[str]] | None = None,
         keys: Keyring | None = None,
         joins: bool = False,
-        in_parts: bool = False,
+        turn: TurnLimits | None = None,
         stores_all_memory_streams: bool = False,
         outside: Callable[[str], ExternalServices] | None = None,
     ) -> None:
@@ -174,7 +176,7 @@ class ClusterNet(VirtualCluster):
         """Returns the JWT store and the keys of a starting server. With it, servers also verify signatures."""
         self._joins = joins
         self._newcomers: list[str] = []
-        self._in_parts = in_parts
+        self._turn = turn or get_turn_limits()
         self._haste = haste
         self.stores_all_memory_streams = stores_all_memory_streams
         """Whether the next server to start writes a memory stream with one replica to its disk, as 0.4.0 did."""
@@ -214,7 +216,7 @@ class ClusterNet(VirtualCluster):
             server_id=name,
             cluster_name="test",
             security=self.security,
-            in_parts=self._in_parts,
+            turn=self._turn,
             bounds=self.bounds.get(name, JetStreamBounds()),
         )
         cluster = ClusterOptions(

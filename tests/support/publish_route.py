@@ -81,6 +81,7 @@ def publish_alone() -> Route:
     client.send(3 * publish)  # The first publishes establish that no limit has to be checked.
     server.advance(MILLISECOND)
     client.receive()
+    server.finishes_work = False  # The driver's look for further work is no part of the publish.
     route = Route()
     route.watch(lambda: client.send(publish))
     assert b'"seq":4' in client.receive()

@@ -1,8 +1,8 @@
 """A NATS server as a state machine that takes events and the current time and returns effects (docs/decisions/0007).
 
 The ``Broker`` class only wires the server's components together. The protocol rules are implemented in the other
-packages. Each call to ``Broker.step`` is called a turn. In a turn, the broker handles one event, completes all
-resulting work, and combines each connection's output into a single write.
+packages. Each call to ``Broker.step`` is called a turn. In a turn, the broker handles one event, does as much of the
+resulting work as ``TurnLimits`` allow, and combines each connection's output into a single write.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ from refjs.core.engine.events import (
     LeafReceived,
     LimitsChanged,
     OptionsChanged,
+    OutputChanged,
     PasswordChecked,
     RareEvent,
     Received,
@@ -147,6 +148,8 @@ class Broker:
 
             ClaimRequests(self.engine, info, self.identities.claimed, self.identities.lookups)
         self._sync_timer = Timer(self._on_fsync_timer)
+        self._continuation = Timer(lambda _now: None)
+        """Asks for another turn, in which the remaining workers run."""
         self._measure_at: Nanos = 0
         self._awaited_ticket = 0
         """The ID of the fsync request that must complete before the logs can reclaim disk space.
@@ -157,6 +160,7 @@ class Broker:
         # Only a standalone server needs a periodic fsync timer. In a cluster, the Raft groups request fsyncs.
         if options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone:
             self.engine.timers.set(self._sync_timer, now + options.sync_interval)
+        self.engine.timers.end_turn(now)
         self._has_started = True
 
     def _build_engine_callbacks(self) -> Hooks:
@@ -216,7 +220,7 @@ class Broker:
             if event.ticket == self._awaited_ticket:  # Resume the work that was waiting for this fsync.
                 self.engine.logs.synced()
             self.engine.router.deliver_synced_messages(event.ticket)
-            self.engine.receipts.resume_after_fsync(self.engine.now)
+            self.engine.receipts.resume_after_fsync()
         # A deadline event needs no handler, since ``run_until_idle`` fires all due timers.
         elif not isinstance(event, DeadlineReached):
             self._dispatch_infrequent_event(event)
@@ -231,6 +235,8 @@ class Broker:
             case ConnectionClosed():
                 self.clients.close(event.conn, event.reason)
                 self.leafnodes.close(event.conn, event.reason)
+            case OutputChanged():
+                self.engine.outputs.record_change(event)
             case Announced():
                 self._announce_server_info_change(event.announcement)
             case PasswordChecked():
@@ -383,8 +389,9 @@ class Broker:
         engine = self.engine
         self._run_pending_work()
         if engine.now >= engine.timers.quiet_until:
+            engine.turn.renew_for_timers()
             try:
-                engine.timers.fire_due(engine.now)
+                engine.timers.fire_due(engine.now, engine.turn)
             except UnreadableMessage as error:  # The remaining timers fire in the next turn, which is due at once.
                 self._handle_disk_error(error)
             self._run_pending_work()
@@ -402,7 +409,12 @@ class Broker:
             if engine.backlog.is_used and engine.backlog.postpone_if_over_budget():
                 engine.postponed += awake  # The workers stay marked as awake, so that no other turn runs them.
                 return
-            for worker in awake:
+            for at, worker in enumerate(awake):
+                if engine.turn.is_spent:
+                    engine.awake = awake[at:] + engine.awake
+                    engine.timers.set_for_next_turn(self._continuation)
+                    return
+                engine.turn.spend(1)
                 worker.awake = False
                 try:
                     worker.work()
@@ -437,6 +449,10 @@ class Broker:
             self.engine.checks = []
         if self.engine.backlog.is_used:
             self.engine.backlog.renew_budget_at_turn_end(self.engine.now, awaits_fsync=self._fsyncs.has_held())
+        if self.engine.turn.is_used:
+            self.engine.turn.renew()
+        if self.engine.timers.next_turn:
+            self.engine.timers.end_turn(self.engine.now)
         return effects
 
     def _flush_and_close_connections(self, effects: list[Effect]) -> None:
@@ -502,7 +518,7 @@ class Broker:
             except DiskError as error:
                 self._disable_jetstream_on_error(error)
         self.engine.router.deliver_synced_messages(self._fsyncs.issue_ticket())
-        self.engine.receipts.resume_after_fsync(self.engine.now)
+        self.engine.receipts.resume_after_fsync()
 
     def _write_jetstream_changes(self) -> None:
         """Write all pending JetStream changes to disk.

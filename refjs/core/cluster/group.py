@@ -67,6 +67,7 @@ class Group:
         "is_alone",
         "is_compaction_due",
         "is_damage_logged",
+        "is_paused",
         "lacks_quorum",
         "lacks_space",
         "led_since",
@@ -150,6 +151,8 @@ class Group:
         """Whether the meta log names a deleted stream, and so must be compacted however short it is."""
         self.is_damage_logged = False
         """Whether the server has logged damage to this replica but has not yet logged its repair."""
+        self.is_paused = False
+        """Whether the stream is busy with a long job, so that its state may be behind Raft's applied index."""
         self.was_leading = False
         """Whether this server could act as leader when the group was last processed."""
         self.work = ReplicaWork()
@@ -221,7 +224,7 @@ class Group:
 
     def ready(self) -> tuple[list[Message], int]:
         """Queue Raft's committed entries, and return Raft's outgoing messages and its fsync request."""
-        ready = self.raft.ready()
+        ready = self.raft.ready(applies=not self.is_paused)
         self.has_changes = ready.snapshot is not None or len(ready.committed) > 0
         if ready.snapshot is not None:
             self.snapshot, self.committed = ready.snapshot, []
@@ -259,6 +262,7 @@ class Group:
 
         Up to ``past_max`` bytes of the replaced entries stay on disk for lagging followers.
         """
+        assert not self.is_paused, "a snapshot needs the state after the last applied entry"
         raft, bodies = self.raft, self.stream_body_store
         # A log that starts with a full snapshot would keep a second copy of every message.
         past_max = NO_PAST if bodies.is_unused and self.has_other_voters() else past_max
@@ -466,6 +470,19 @@ class GroupLog(Log[E], Generic[E]):
         group = self._group
         group.erased.append(message)
         group.confirms_erasure |= group.raft.leads() and self._terms[0][1] == group.raft.term
+
+    def has_unerased_messages(self) -> bool:
+        return len(self._group.erased) > 0
+
+    def erasure_takes_checkpoint(self, message: StoredMessage) -> bool:
+        return True
+
+    def set_paused(self, *, is_paused: bool) -> None:
+        self._group.is_paused = is_paused
+
+    def request_processing(self) -> bool:
+        self._group.schedule_transfer_or_repair()
+        return True
 
     def hands_over(self) -> bool:
         raft = self._group.raft

@@ -74,7 +74,7 @@ class GroupCompaction:
         for group in sorted(due, key=_rank_for_shutdown)[:_SHUTDOWN_MAX]:
             logs.disk.refresh_free_space()
             is_applied = not group.committed and group.snapshot is None and group.raft.state.restoring is None
-            if is_applied and not logs.disk.is_low:
+            if is_applied and not group.is_paused and not logs.disk.is_low:
                 with suppress(LostBodyError, Unreadable):  # The next start repairs the index, or replays the log.
                     self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
 
@@ -83,7 +83,7 @@ class GroupCompaction:
             jetstream.apply_committed_metadata()
         elif group.body_store is not None:
             self._apply_and_check_lost_bodies(group, group.body_store, jetstream)
-        if group.dropped or group.raft.halted:
+        if group.dropped or group.raft.halted or group.is_paused:
             return
         if group.memory_files is not None:
             _keep_single_replica_in_memory(group, group.memory_files, jetstream)
@@ -121,6 +121,8 @@ class GroupCompaction:
         elif (size := group.raft.state.store.entries_size) >= disk.file_max and can_compact_early(disk, group, size):
             # A small disk could not copy a larger file.
             self._compact_log(group, jetstream, jetstream.stream_size_bytes(group.name))
+        if group.is_paused:
+            return
         if is_low:
             reclaim_and_compress_step(disk, group, jetstream)
             return
@@ -166,7 +168,8 @@ class GroupCompaction:
         A single replica would diverge from its own past if it is replaying the entry after a restart.
         """
         body_store.is_shared = group.has_other_voters()
-        is_replay = len(group.committed) > 0 and group.committed[0].index <= group.work.replayed_to
+        first = group.applying if group.is_paused else group.committed[0].index if group.committed else 0
+        is_replay = 0 < first <= group.work.replayed_to
         body_store.is_strict = body_store.is_shared or is_replay
         if group.work.download is not None or group.work.sources:
             _abort_snapshot_transfers(group)
@@ -188,11 +191,7 @@ class GroupCompaction:
         Each call can do one step of preparing the snapshot.
         """
         host = jetstream.local_replica_for_group(group.name)
-        if host is None or not host.engine.incremental:
-            return False
-        return host.is_counting_pending() or (
-            group.body_store is not None and group.body_store.prepare_snapshot_step(host.replica)
-        )
+        return host is not None and group.body_store is not None and _prepare_snapshot(group.body_store, host)
 
     def _offer_snapshot(self, group: Group, jetstream: JetStream) -> None:
         """Provide a snapshot for the followers that need one."""
@@ -207,7 +206,7 @@ class GroupCompaction:
         host = jetstream.local_replica_for_group(group.name)
         if host is None or group.health > ReplicaHealth.FENCED:
             body_store.gives_back = False
-        elif not body_store.drain_sparse_segment(host.replica) and not body_store.prepare_snapshot_step(host.replica):
+        elif not body_store.drain_sparse_segment(host.replica) and not _prepare_snapshot(body_store, host):
             group.compact_to_index_snapshot(host.replica, NO_PAST)
             body_store.give_back()
 
@@ -247,6 +246,13 @@ class GroupCompaction:
                 self._logs.delete_left_group_markers()
         elif host is not None and group.body_store is not None:
             group.compact_to_index_snapshot(host.replica, size)
+
+
+def _prepare_snapshot(body_store: GroupBodies, host: StreamHost) -> bool:
+    """Do a step of preparing a snapshot, and return whether the snapshot must wait for further steps."""
+    if host.replica.encoded is not None:
+        return False
+    return body_store.prepare_snapshot_step(host.replica) or not host.pause.encode_checkpoint()
 
 
 def _keep_single_replica_in_memory(group: Group, files: MemoryStreamFiles, jetstream: JetStream) -> None:

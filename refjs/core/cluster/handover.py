@@ -224,17 +224,15 @@ class Handovers:
         return None if self._broker.jetstream is None else self._broker.jetstream.local_replica_for_group(group.name)
 
     def _is_drained(self, group: Group, now: Nanos) -> bool:
-        """Return whether this leader has answered every request that it has received for ``group``.
-
-        Incremental work, such as a large purge, is due again one nanosecond after each of its steps.
-        """
+        """Return whether this leader has answered every request that it has received for ``group``."""
         host = self._stream_host_of(group)
         is_sending = host is not None and any(each.sent.has_open_receipts() for each in host.consumers.values())
         if is_sending or group.raft.state.applied < group.raft.last_index:  # The successor would repeat a delivery.
             return False
-        return (
-            not self._is_querying() if group.name == META else self._broker.engine.timers.earliest_deadline() > now + 1
-        )
+        if group.name == META:
+            return not self._is_querying()
+        timers = self._broker.engine.timers  # Long work, such as a large purge, is due again in the next turn.
+        return not timers.next_turn and timers.earliest_deadline() > now + 1
 
     def _build_handover_scope(self, group: Group) -> HandoverScope | None:
         """Return the messages that ``group`` serves, or None if this server does not serve the group's stream."""

@@ -391,7 +391,7 @@ class Node:
         if note.topic == Topic.SESSIONS.value:
             self._handovers.store_sessions_from_leader(note)
         elif note.topic in (Topic.RECEIPT_REQUEST.value, Topic.RECEIPT.value):
-            self._peer_receipts.receive(note, self._logs.now)
+            self._peer_receipts.receive(note)
         elif note.topic == Topic.REMOVED.value:
             self._logs.is_removed = True
         elif self._storage_limits is None or self._storage_limits.should_accept_replica_note(note):
@@ -505,7 +505,7 @@ class Node:
         group.touched = False
         if group.dropped:
             return
-        if group.wanted and group.raft.leads():
+        if group.wanted and group.raft.leads() and not group.is_paused:
             self._advance_membership(group)
         messages, sync = group.ready()
         if group.work.has_announced:

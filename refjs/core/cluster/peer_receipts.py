@@ -11,7 +11,7 @@ from refjs.core.cluster.replica_work import Topic
 from refjs.core.cluster.roster import SILENCE_MAX, Roster
 from refjs.core.engine.receipts import Receipt, Receipts
 from refjs.core.storage.codec import CorruptData, Reader, encode_varint
-from refjs.core.types.units import Nanos, ServerId
+from refjs.core.types.units import ServerId
 
 
 @final
@@ -26,14 +26,14 @@ class PeerReceipts:
     def _send_note(self, topic: Topic, peer: str, number: int) -> None:
         self._roster.send(ServerId(peer), ReplicaNote(self._roster.me, "", topic.value, encode_varint(number)))
 
-    def receive(self, note: ReplicaNote, now: Nanos) -> None:
+    def receive(self, note: ReplicaNote) -> None:
         """Record an answer, or answer a question as soon as the messages before it have been written."""
         with suppress(CorruptData):
             number = Reader(note.body).u64()
             if note.topic == Topic.RECEIPT.value:
                 self._receipts.record_answer(note.sender, number)
             else:
-                self._receipts.add(Receipt(partial(self._send_note, Topic.RECEIPT, note.sender, number)), now)
+                self._receipts.add(Receipt(partial(self._send_note, Topic.RECEIPT, note.sender, number)))
 
     def give_up_ignored_questions(self) -> None:
         """Give up on each server that is heard long after a question, which must have been lost with the messages."""

@@ -186,9 +186,7 @@ class Weakening:
                 receive = self._intercept_publish if each.stores else self._record_and_serve_direct_get
                 each.sink = partial(receive, node, host, each.sink)
         if host.leading and config.mirror is not None and config.mirror_direct:
-            direct = DirectGet(
-                host.engine, host.account, host.replica.stream, host.remove_unreadable_message, host.gate
-            )
+            direct = DirectGet(host, host.account)
             wanted = direct_get_subscriptions(config.mirror.name, direct.receive)
             is_served = any(each.subject == wanted[0].subject for each in host._subscriptions)
             if not is_served and self._record_use_and_check_disabled(Guarantee.FRESH_READS):

@@ -9,6 +9,7 @@ removed messages by calling ``stored`` and ``removed``.
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Iterator
 from itertools import takewhile
 from typing import Final, assert_never, final
 
@@ -37,6 +38,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.steps import CHUNK, Steps, finish
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 
 _FOREVER: Final[Nanos] = 1 << 61
@@ -171,10 +173,13 @@ class Consumer:
         self.delivered.stream_seq = max(self.delivered.stream_seq, first_seq - 1)
         ack_floor.advance_after_purge(self.ack_floor, first_seq, self.delivered, self.pending)
 
-    def unacked_seqs(self) -> list[Seq]:
-        """Return the sequences of all unacknowledged messages, including those that reached ``max_deliver``."""
-        unconfirmed = [seq for seq in self.unconfirmed if seq not in self.pending]
-        return [*(seq for seq, _ in self.pending.items()), *self.exhausted, *unconfirmed]
+    def unacked_seqs(self) -> Iterator[Seq]:
+        """Yield the sequences of all unacknowledged messages, including those that reached ``max_deliver``."""
+        yield from self.pending.seqs()
+        yield from self.exhausted
+        for seq in self.unconfirmed:
+            if seq not in self.pending:
+                yield seq
 
     def needs_message(self, message: StoredMessage) -> bool:
         """Return whether interest retention must keep ``message`` for this consumer (STR-RET-005)."""
@@ -221,7 +226,7 @@ class Consumer:
             case Reset():
                 self._reset(entry)
             case Reconfigure():
-                self._reconfigure(decode_consumer_config(entry.config))
+                finish(self.reconfigure(decode_consumer_config(entry.config)))
             case _:
                 assert_never(entry)
 
@@ -310,23 +315,28 @@ class Consumer:
 
     def _apply_ack(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
         if self.config.ack_policy is not AckPolicy.EXPLICIT:
-            self._ack_through(entry, applied)
+            finish(self.acknowledge_through(entry, applied))
         else:
             self._ack_one(entry.seq, entry.timestamp, applied)
 
-    def _ack_through(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
+    def may_ack_many(self) -> bool:
+        """Return whether one ack can cover more than a few messages."""
+        return self.config.ack_policy is not AckPolicy.EXPLICIT and len(self.pending) > CHUNK
+
+    def acknowledge_through(self, entry: Acknowledge | Terminate, applied: Applied) -> Steps[None]:
         """Acknowledge all messages up to ``entry.seq``.
 
         An ack has no effect if its delivery is unknown or has already been acknowledged.
         """
         seq, consumer_seq, timestamp = entry.seq, entry.consumer_seq, entry.timestamp
-        acked = self.pending.seqs_up_to(seq) if seq <= self.delivered.stream_seq else []
-        if acked and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
+        is_pending = 0 < self.pending.lowest_stream_seq() <= seq <= self.delivered.stream_seq
+        if is_pending and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
             acknowledged = self.pending.get(seq)
-            for pending_seq in acked:
-                self._forget_delivery(pending_seq)
-            applied.removed += acked
-            applied.freed += len(acked)
+            while 0 < (acked := self.pending.lowest_stream_seq()) <= seq:
+                self._forget_delivery(acked)
+                applied.removed.append(acked)
+                applied.freed += 1
+                yield 1
             # Move the ack floor only to the first delivery of the acknowledged message. Messages with higher stream
             # sequences may have been delivered before the redelivery, and may still be unacknowledged.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
@@ -461,7 +471,7 @@ class Consumer:
             return self.ack_floor.stream_seq + 1
         return self.delivered.stream_seq + 1
 
-    def _reconfigure(self, config: ConsumerConfig) -> None:
+    def reconfigure(self, config: ConsumerConfig) -> Steps[None]:
         """Apply a new configuration, and shift each ack deadline by the change in the ack wait (CON-CFG-034)."""
         old, self.config = self.config, config
         self.filters = patterns_of(config)
@@ -473,6 +483,7 @@ class Consumer:
                 self.pending.extend(seq, pending.deadline + difference)
             if config.deliver_subject != old.deliver_subject:
                 self.pending.queue(seq)  # Redeliver the message to the new deliver subject (CON-PSH-008).
+            yield 1
 
     # -- queries ------------------------------------------------------------------------------------------------
 
@@ -489,11 +500,11 @@ class Consumer:
         """Return the earliest ack deadline, at which the leader must propose an ``AdvanceTime`` entry."""
         return self.pending.next_deadline()
 
-    def check_invariants(self, *, is_counting: bool = False) -> None:
-        """Assert the consumer's invariants (C2, C3). Set ``is_counting`` while ``num_pending`` is being recomputed."""
+    def check_invariants(self) -> None:
+        """Assert the consumer's invariants (C2, C3)."""
         self.pending.check_invariants()
         assert self.ack_floor.consumer_seq <= self.delivered.consumer_seq
-        assert is_counting or self.num_pending >= 0
+        assert self.num_pending >= 0
         assert all(self.ack_floor.stream_seq < seq for seq, _ in self.pending.items())
         assert all(seq < self.next_seq for seq, _ in self.pending.items())
         assert all(seq not in self.exhausted for seq, _ in self.pending.items())

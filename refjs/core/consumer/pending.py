@@ -7,7 +7,7 @@ tracking unacknowledged messages does not depend on the size of the stream.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from heapq import heappop, heappush
 from itertools import islice
 from typing import Final, final
@@ -80,9 +80,13 @@ class PendingSet:
         """Return the record of the unacknowledged message at ``seq``, or None."""
         return self._pending.get(seq)
 
-    def items(self) -> list[tuple[Seq, Pending]]:
-        """Return all unacknowledged messages, sorted by stream sequence."""
-        return sorted(self._pending.items(), key=_seq_sort_key)
+    def items(self) -> Iterable[tuple[Seq, Pending]]:
+        """Return a view of the unacknowledged messages, in the order of their stream sequences."""
+        return self._pending.items()
+
+    def seqs(self) -> Iterable[Seq]:
+        """Return a view of the unacknowledged sequences, in ascending order."""
+        return self._pending.keys()
 
     def add(self, seq: Seq, consumer_seq: Seq, deadline: Nanos) -> None:
         """Record the first delivery of the message at ``seq``. Sequences must be added in ascending order."""
@@ -175,6 +179,19 @@ class PendingSet:
             return None if waiting is None else waiting.deadline
         return self._timers[0][0] if waiting is None else min(waiting.deadline, self._timers[0][0])
 
+    def limit_expiry(self, now: Nanos, most: int) -> Nanos:
+        """Return the latest time up to ``now`` at which about ``most`` deadlines have passed, at the most.
+
+        Deliveries with the same deadline cannot be separated.
+        """
+        if len(self._pending) <= most:
+            return now
+        self._find_first_on_original_timer()
+        # Every deadline that follows the first ``most`` ones in the heap is at or below one of the next ``most + 1``.
+        deadlines = [deadline for deadline, _ in self._timers[most : 2 * most + 1]]
+        deadlines += [each.deadline for each in self._row[self._next_at + most : self._next_at + most + 1]]
+        return max(min([now, *deadlines]), min(self.next_deadline() or now, now))
+
     def _find_first_on_original_timer(self) -> Pending | None:
         """Return the first message in delivery order whose original ack timer is still running."""
         row, at = self._row, self._next_at
@@ -242,7 +259,3 @@ class PendingSet:
 
 def _writable(deadline: Nanos) -> Nanos:
     return deadline if deadline < _SOON else min(deadline, _NEVER)  # mypyc compares small integers faster.
-
-
-def _seq_sort_key(item: tuple[Seq, Pending]) -> Seq:
-    return item[0]

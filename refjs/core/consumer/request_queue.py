@@ -258,6 +258,12 @@ class WaitQueue:
         """Return the request to serve next."""
         return self._turns.head()
 
+    def skip_next_request(self) -> bool:
+        """Move the next request to the back, and return True, unless a priority policy decides the order."""
+        if isinstance(self._turns, RoundRobin):
+            self._turns.served(done=False)
+        return isinstance(self._turns, RoundRobin)
+
     def serve(self, request: PullRequest, size: int) -> None:
         """Count one message of ``size`` bytes against the limits of ``request``, which must be next in the queue."""
         self.wanted -= 1

@@ -3,43 +3,59 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Collection
+from typing import Final
 
 from refjs.core.consumer.consumer import Consumer, Delivery, Start
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.plain import decode_consumer_config, encode_config
 from refjs.core.types.records import SequenceInfo
+from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
+from refjs.core.types.units import Seq
+
+_CONSUMER_WORK: Final = 8
+"""The work of encoding a consumer without deliveries."""
 
 
-def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None = None) -> None:
-    """Append the canonical encoding of ``consumer``. If ``num_pending`` is given, it overrides the consumer's count."""
-    if consumer.unconfirmed:  # An empty name introduces them, so that other consumers keep the encoding of format 10.
-        writer.text("")
-        writer.u64(len(consumer.unconfirmed))
-        for each in consumer.unconfirmed.values():
-            writer.u64(each.seq)
-            writer.u64(each.consumer_seq)
-            writer.u64(each.deliveries)
+def write_consumer(writer: Writer, consumer: Consumer) -> None:
+    """Append the canonical encoding of ``consumer``."""
+    finish(write_consumer_in_steps(writer, consumer))
+
+
+def write_consumer_in_steps(writer: Writer, consumer: Consumer) -> Steps[None]:
+    """Do what ``write_consumer`` does."""
     writer.text(consumer.name)
     writer.blob(encode_config(consumer.config))
     writer.i64(consumer.created)
     writer.i64(consumer.timestamp)
     writer.u64(consumer.revision)
     writer.u64(consumer.next_seq)
-    writer.u64s(list(consumer.first))
+    yield from _write_seqs(writer, consumer.first)
     _write_sequence_info(writer, consumer.delivered)
     _write_sequence_info(writer, consumer.ack_floor)
-    writer.u64(consumer.num_pending if num_pending is None else num_pending)
+    writer.u64(consumer.num_pending)
     writer.u64(len(consumer.pending))
     for seq, pending in consumer.pending.items():
         writer.u64(seq)
         writer.u64(pending.consumer_seq)
         writer.i64(pending.deadline)
-    writer.u64s(list(consumer.pending.iter_redelivery_queue()))
+        yield 1
+    yield from _write_seqs(writer, list(consumer.pending.iter_redelivery_queue()))
     writer.u64(len(consumer.deliveries))
-    for seq, count in sorted(consumer.deliveries.items()):
+    for seq in (yield from sort_in_steps(list(consumer.deliveries))):
         writer.u64(seq)
-        writer.u64(count)
-    writer.u64s(sorted(consumer.exhausted))
+        writer.u64(consumer.deliveries[seq])
+        yield 1
+    yield from _write_seqs(writer, (yield from sort_in_steps(list(consumer.exhausted))))
+    yield _CONSUMER_WORK
+
+
+def _write_seqs(writer: Writer, seqs: Collection[Seq]) -> Steps[None]:
+    writer.u64(len(seqs))
+    for chunk in split_into_chunks(seqs):
+        for seq in chunk:
+            writer.u64(seq)
+        yield 2
 
 
 def read_consumer(reader: Reader) -> Consumer:

@@ -27,9 +27,8 @@ Hop: TypeAlias = "tuple[Subscription, Message, RequestInfo | None]"
 
 SHORT_CHAIN: Final = 4
 """The number of internal messages in a row, each caused by the previous one, that the budget does not limit."""
-_FREE_ROUNDS: Final = 8
+_FREE_ROUNDS: Final = 2
 """The number of rounds of work that may reach a service in one turn before their hops are charged."""
-_FREE_ROUNDS_INCREMENTAL: Final = 2
 _BUDGET: Final = 256
 """The number of hops that long chains may make in one turn."""
 _BYTES_PER_HOP: Final = 1024
@@ -49,10 +48,7 @@ class Backlog:
     ``resume`` continues the postponed work. ``on_drop`` reports that the queue is full.
     """
 
-    def __init__(
-        self, timers: Timers, resume: Callable[[], None], on_drop: Callable[[], None], *, incremental: bool
-    ) -> None:
-        self._free_rounds = _FREE_ROUNDS_INCREMENTAL if incremental else _FREE_ROUNDS
+    def __init__(self, timers: Timers, resume: Callable[[], None], on_drop: Callable[[], None]) -> None:
         self._busy_since: Nanos = 0
         self._timers = timers
         self._resume = resume
@@ -82,7 +78,7 @@ class Backlog:
         if (is_long and self.is_spent) or (self._waiting and subscription.sink in self._waiting):
             self._enqueue_or_drop_message(subscription, message, requester)
             return True
-        if is_long or self._rounds >= self._free_rounds:
+        if is_long or self._rounds >= _FREE_ROUNDS:
             self._charge_message_to_budget(message)
         return False
 
@@ -122,7 +118,7 @@ class Backlog:
 
     def postpone_if_over_budget(self) -> bool:
         """Return whether the workers must wait for a later turn. If so, ``resume`` is called in that turn."""
-        if self.is_spent and self._rounds >= self._free_rounds:
+        if self.is_spent and self._rounds >= _FREE_ROUNDS:
             self._is_postponed = True
             return True
         return False

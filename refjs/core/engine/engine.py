@@ -18,11 +18,13 @@ from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CheckPassword
 from refjs.core.engine.logs import Logs
 from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.outputs import Outputs
 from refjs.core.engine.read_gate import ReadGates
 from refjs.core.engine.receipts import Receipts
 from refjs.core.engine.router import Router
 from refjs.core.engine.secrets import Secrets
 from refjs.core.engine.timers import Timer, Timers
+from refjs.core.engine.turn import Turn
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.disk import DiskError
@@ -36,8 +38,6 @@ if TYPE_CHECKING:
     from refjs.core.stream.store import SubjectChain
 
 _LOG_INTERVAL: Final[Nanos] = 10 * SECOND
-_FREED_PER_TURN: Final = 2048
-"""The number of purged messages to free in one batch, which is kept small so that other work is not delayed."""
 
 
 class Worker(ABC):
@@ -82,9 +82,9 @@ class Engine:
 
     __slots__ = (
         "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
-        "checks", "closed", "cluster_view", "crypto", "fast_batches_open", "gates", "hooks", "incremental",
-        "is_jetstream_ended", "lines", "logs", "now", "options", "postponed", "profile", "receipts", "rng", "router",
-        "secrets", "shutdown_hooks", "timers", "zones",
+        "checks", "closed", "cluster_view", "crypto", "fast_batches_open", "gates", "hooks", "is_jetstream_ended",
+        "lines", "logs", "now", "options", "outputs", "postponed", "profile", "receipts", "rng", "router", "secrets",
+        "shutdown_hooks", "timers", "turn", "zones",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0913, PLR0915, PLR0917 - one argument and one statement per shared component
@@ -99,7 +99,8 @@ class Engine:
     ) -> None:
         self.hooks = hooks
         self.options = options
-        self.incremental = options.incremental or options.in_parts
+        self.turn = Turn(options.turn)
+        self.outputs = Outputs()
         self.accounts = Accounts(options.security)
         self.crypto = crypto
         self.zones: TimeZones = OnlyUtc()
@@ -112,9 +113,7 @@ class Engine:
         self.now = now
         self.timers = Timers()
         self.gates = ReadGates(self.timers, self.time)
-        self.backlog = Backlog(
-            self.timers, self._resume_backlog, self._log_loop_message_drop, incremental=self.incremental
-        )
+        self.backlog = Backlog(self.timers, self._resume_backlog, self._log_loop_message_drop)
         self.is_jetstream_ended = False
         """Whether JetStream has shut down although the options enable it."""
         self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, self.backlog)
@@ -184,22 +183,17 @@ class Engine:
         self.log_rate_limited(Level.WARN, "Dropping messages because too many are circulating between streams")
 
     def free_discarded_messages(self, discarded: Discarded[SubjectChain]) -> None:
-        """Free the memory of messages that a stream has discarded.
-
-        In incremental mode, the messages are freed in batches so that other clients are not delayed.
-        """
-        if not self.incremental:
-            discarded.free_all()
-        elif not discarded.is_empty():
+        """Free the memory of messages that a stream has discarded, one batch per turn."""
+        if not discarded.is_empty():
             self._discarded.append(discarded)
-            self.timers.set(self._freeing, self.now + 1)
+            self.timers.set_for_next_turn(self._freeing)
 
-    def _free_next_discarded_batch(self, now: Nanos) -> None:
-        self._discarded[-1].free_batch(_FREED_PER_TURN)
+    def _free_next_discarded_batch(self, _now: Nanos) -> None:
+        self._discarded[-1].free_batch(2 * self.turn.limits.work)
         if self._discarded[-1].is_empty():
             self._discarded.pop()
         if self._discarded:
-            self.timers.set(self._freeing, now + 1)
+            self.timers.set_for_next_turn(self._freeing)
 
     def watch_interest(self, subject: Subject, worker: Worker) -> None:
         """Schedule ``worker`` to run whenever ``subject`` gains or loses subscribers."""

@@ -62,6 +62,19 @@ class ConnectionClosed:
 
 
 @final
+@dataclass(frozen=True, slots=True)
+class OutputChanged:
+    """A connection's write buffer has filled, or has drained again. Stored messages for it wait in between.
+
+    ``peer`` is the name of the other server if the connection is a route. Report a closed connection as drained.
+    """
+
+    conn: ConnId
+    is_full: bool
+    peer: str = ""
+
+
+@final
 class Received:
     """The protocol operations that were parsed from one socket read on a client connection, in order."""
 
@@ -217,6 +230,7 @@ RareEvent: TypeAlias = (
     ConnectionOpened
     | TlsEstablished
     | ConnectionClosed
+    | OutputChanged
     | Announced
     | SecurityChanged
     | LimitsChanged

@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from refjs.core.replica.outcomes import Unfinished
+from refjs.core.types.steps import Steps
+
 if TYPE_CHECKING:
     from refjs.core.consumer.consumer import Consumer
     from refjs.core.engine.connection import Connection
@@ -61,13 +64,14 @@ class Observer(Protocol):
 
 def apply_entry_and_notify(
     observer: Observer, assignment: AssignStream, position: int, replica: Replica, entry: GroupEntry
-) -> GroupOutcome:
+) -> Steps[GroupOutcome]:
     """Apply ``entry`` to ``replica``, report the change to ``observer``, and return the entry's outcome."""
     store = replica.stream.store
     before = range(store.first_seq, store.last_seq + 1) if len(store) else range(0)
     removed: list[StoredMessage] = []
     replica.removals = removed
-    outcome = replica.apply(entry)
+    started = replica.start_entry(entry)
+    outcome = (yield from started.steps) if isinstance(started, Unfinished) else started
     replica.removals = None
     emptied = range(0) if len(replica.stream.store) else before
     observer.on_entry_applied(Change(assignment, position, replica, entry, outcome, removed, emptied))

@@ -9,6 +9,7 @@ from refjs.core.account.config import SecurityConfig
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.server_quota import JetStreamBounds
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MINUTE, Nanos
@@ -60,16 +61,11 @@ class BrokerOptions:
     """Whether a metadata file that cannot be read is repaired like a damaged one. Otherwise, the start fails."""
     passwords_outside: bool = False
     """Whether the embedding application checks password hashes, through ``CheckPassword`` (docs/decisions/0014)."""
-    in_parts: bool = False
-    """The former name of the ``incremental`` option.
-
-    Setting either ``in_parts`` or ``incremental`` enables incremental mode.
-    """
     bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
     """The server-wide JetStream resource limits (CFG-JS-002)."""
     security: SecurityConfig = field(default_factory=SecurityConfig)
     websocket_security: SecurityConfig | None = None
     """The authentication settings for WebSocket clients, or None to use ``security`` (CFG-WS-005)."""
     leaf: LeafOptions = field(default_factory=LeafOptions)
-    incremental: bool = False
-    """Whether long operations are split into batches, with other clients served in between (docs/decisions/0030)."""
+    turn: TurnLimits = field(default_factory=TurnLimits)
+    """How much work one turn may do before the other clients are served (docs/decisions/0030)."""

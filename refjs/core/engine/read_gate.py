@@ -18,6 +18,8 @@ EXPIRY: Final = "expiry"
 UPDATE: Final = "update"
 PURGE: Final = "purge"
 ROLLUP: Final = "rollup"
+PAUSE: Final = "pause"
+"""No removal, but a job that has the stream to itself (``jetstream.streams.stream_pause``)."""
 
 
 @final
@@ -48,10 +50,9 @@ class ReadGates:
 class ReadGate:
     """The unfinished removals of one stream of ``account``, and the reads that wait for them."""
 
-    def __init__(self, gates: ReadGates, account: str, wake_consumers: Callable[[], None]) -> None:
+    def __init__(self, gates: ReadGates, account: str) -> None:
         self._gates = gates
         self.account = account
-        self._wake_consumers = wake_consumers
         self._removals: dict[str, Seq] = {}
         self._waiting: deque[Callable[[], None]] = deque()
         self._timer = Timer(self._retry_reads)
@@ -61,6 +62,8 @@ class ReadGate:
         """How often this server has stopped leading the stream, and so has given up its removals."""
         self.is_urgent = False
         """Whether so many publishes wait that the unfinished removals must skip their remaining steps."""
+        self.is_overfull = False
+        """Whether the waiting publishes take so much memory that even a paused stream must finish its job at once."""
 
     def close(self, removal: str, end: Seq) -> None:
         """Hide the messages below the sequence ``end`` until ``open`` is called for ``removal``."""
@@ -76,15 +79,19 @@ class ReadGate:
             self.end = max(self._removals.values(), default=0)
             if not self._removals:
                 self._gates.closed.remove(self)
-                self.is_urgent = False
+                self.is_urgent = self.is_overfull = False
             # The caller is applying log entries, so the reads run later in this turn.
             self._gates.timers.set(self._timer, self._gates.time())
 
     def abandon_removals(self) -> None:
         """Let the waiting reads find out that this server no longer leads the stream."""
         self.abandoned += 1
-        for removal in list(self._removals):
+        for removal in [each for each in self._removals if each != PAUSE]:
             self.open(removal)
+
+    def may_remove(self, seq: Seq) -> bool:
+        """Return whether an unfinished removal may take the message at ``seq``. A pause alone takes none."""
+        return any(seq < end for removal, end in self._removals.items() if removal != PAUSE)
 
     def defer_read(self, retry: Callable[[], None]) -> None:
         """Call ``retry`` after the next removal has finished. ``retry`` must check ``end`` again."""
@@ -98,7 +105,6 @@ class ReadGate:
             read()
 
     def _retry_reads(self, _now: Nanos) -> None:
-        self._wake_consumers()
         left = len(self._waiting)
         try:
             while left:

@@ -58,8 +58,8 @@ class Receipts:
         self.ask_peer: Callable[[str, int], None] = _ask_nobody
         self._timers = timers
         self._timer = Timer(self._settle_or_ask_peers)
-        self._queued: list[tuple[Nanos, Receipt]] = []
-        """The receipts whose messages have not left this server yet, each after the time of its turn."""
+        self._queued: list[tuple[int, Receipt]] = []
+        """The receipts whose messages have not left this server yet, each after the number of its turn."""
         self._fsyncs = fsyncs
         self._held: list[tuple[int, Receipt]] = []
         """The receipts whose messages may be waiting for an fsync, each after the ticket of that fsync."""
@@ -67,17 +67,17 @@ class Receipts:
         self._asked: dict[str, dict[int, tuple[Nanos, list[Receipt]]]] = {}
         """The time and the receipts of each unanswered question, by server and number."""
 
-    def add(self, receipt: Receipt, now: Nanos) -> None:
+    def add(self, receipt: Receipt) -> None:
         """Open a receipt for messages that have just been queued."""
-        self._queued.append((now, receipt))
+        self._queued.append((self._timers.turns, receipt))
         if self._timer.deadline is None:
-            self._timers.set(self._timer, now + 1)
+            self._timers.set_for_next_turn(self._timer)
 
     def _settle_or_ask_peers(self, now: Nanos) -> None:
-        written = [receipt for at, receipt in self._queued if at < now]
+        written = [receipt for at, receipt in self._queued if at < self._timers.turns]
         self._queued = self._queued[len(written) :]
         if self._queued:
-            self._timers.set(self._timer, now + 1)
+            self._timers.set_for_next_turn(self._timer)
         self._number += 1
         for receipt in written:
             if self._fsyncs.has_held() and not receipt.is_synced:
@@ -95,16 +95,16 @@ class Receipts:
                 self.ask_peer(peer, self._number)
             questions[self._number][1].append(receipt)
 
-    def resume_after_fsync(self, now: Nanos) -> None:
+    def resume_after_fsync(self) -> None:
         """Let the receipts wait for one more turn, because an fsync has just released messages in this one."""
         held, self._held = self._held, []
-        self._queued = [(now, receipt) for _, receipt in self._queued]
+        self._queued = [(self._timers.turns, receipt) for _, receipt in self._queued]
         for ticket, receipt in held:
             if ticket > self._fsyncs.synced:
                 self._held.append((ticket, receipt))
             else:
                 receipt.is_synced = True
-                self.add(receipt, now)
+                self.add(receipt)
 
     def record_answer(self, peer: str, number: int) -> None:
         """Record that ``peer`` has written everything that preceded a question to its clients."""

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Final, final
 
+from refjs.core.engine.turn import Turn
 from refjs.core.types.units import Nanos
 
 FAR: Final[Nanos] = (1 << 62) - 1
@@ -58,6 +59,10 @@ class Timers:
         """The number of timers that were permanently cancelled since stale heap entries were last removed."""
         self._longest = _SHORT
         """The size of the timer heap at which stale entries are next removed."""
+        self.next_turn: list[Timer] = []
+        """The timers that become due when the current turn ends."""
+        self.turns = 0
+        """The number of turns that have ended with such a timer."""
 
     def set(self, timer: Timer, deadline: Nanos | None) -> None:
         """Set the deadline of ``timer``, or clear the deadline if ``deadline`` is None.
@@ -74,6 +79,19 @@ class Timers:
         timer.order = self._count
         if not timer.heap_order or deadline < timer.heap_deadline:
             self._push_timer(timer, deadline)
+
+    def set_for_next_turn(self, timer: Timer) -> None:
+        """Let ``timer`` fire in the next turn. That turn is due at once, so the clock does not have to advance."""
+        self.set(timer, FAR)
+        self.next_turn.append(timer)
+
+    def end_turn(self, now: Nanos) -> None:
+        """Make the timers due that have waited for the next turn, unless they were set again meanwhile."""
+        timers, self.next_turn = self.next_turn, []
+        self.turns += 1
+        for timer in timers:
+            if timer.deadline == FAR:
+                self.set(timer, now)
 
     def cancel_and_release(self, timer: Timer) -> None:
         """Cancel a timer permanently and release its callback.
@@ -137,9 +155,9 @@ class Timers:
                     self._push_timer(timer, timer.deadline)
         return FAR
 
-    def fire_due(self, now: Nanos) -> None:
-        """Fire every timer whose deadline is at or before ``now``."""
-        while now >= self.quiet_until:
+    def fire_due(self, now: Nanos, turn: Turn | None = None) -> None:
+        """Fire the timers whose deadline is at or before ``now``, until the budget of ``turn`` is spent."""
+        while now >= self.quiet_until and not (turn is not None and turn.is_spent):
             if self.earliest_deadline() > now:
                 return
             _, _, timer = heappop(self._heap)
@@ -147,6 +165,8 @@ class Timers:
             timer.heap_order = 0
             self._is_sure = False
             timer.on_timeout(now)
+            if turn is not None:
+                turn.spend(1)
 
 
 def _noop_callback(_now: Nanos) -> None:

@@ -478,10 +478,11 @@ class Raft:
             and has_nothing_to_send(state)
         )
 
-    def ready(self) -> Ready:
+    def ready(self, *, applies: bool = True) -> Ready:
         """Return the messages to send, the entries to apply and the fsync to perform, each only once.
 
         If the ``ready_bytes`` limit leaves some committed entries for a later call, the ``lags`` method returns True.
+        Without ``applies``, all of them are left.
         """
         state = self.state
         if not self.halted:
@@ -494,7 +495,7 @@ class Raft:
             return Ready(state.outbox.pop_ready()[0], 0, [], None)
         messages, ticket = state.outbox.pop_ready()
         snapshot, state.restoring = state.restoring, None
-        if state.commit == state.applied:
+        if state.commit == state.applied or not applies:
             return Ready(messages, ticket, [], snapshot)
         committed = state.memory_log.slice(state.applied + 1, state.commit)
         if state.config.ready_bytes:

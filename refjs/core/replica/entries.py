@@ -151,6 +151,20 @@ class RemoveUnneeded:
 
 
 @final
+class BeginRemoval:
+    """Records that the leader has begun to prepare the entry ``last`` by removing messages in steps.
+
+    The replica remembers ``last`` until it has applied an equal entry, so that the next leader finishes the removal.
+    It needs ``RULES_11``.
+    """
+
+    __slots__ = ("last",)
+
+    def __init__(self, last: LongRemoval) -> None:
+        self.last = last
+
+
+@final
 class ForConsumer:
     """A log entry that applies to the consumer ``name``."""
 
@@ -161,8 +175,11 @@ class ForConsumer:
         self.entry = entry
 
 
+LongRemoval: TypeAlias = Purge | DeleteConsumer | RemoveUnneeded
+
 RareEntry: TypeAlias = (
     PublishBatch
+    | BeginRemoval
     | CreateConsumer
     | DeleteConsumer
     | ReleaseForConsumer
@@ -194,6 +211,7 @@ _FORGET_CONSUMER: Final = 13
 _MIRRORED_WITH_ID: Final = 15
 _COPIED_ENDING: Final = 17
 _MIRRORED_ENDING_WITH_ID: Final = 18
+_BEGIN_REMOVAL: Final = 20
 _ADOPT_KINDS: Final = {_ADOPT: ORIGINAL_RULES, 16: RULES_9, 19: RULES_10}
 _BATCH_KINDS: Final = {6: ORIGINAL_RULES, 14: RULES_7}
 
@@ -265,7 +283,7 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             writer.text(entry.name)
             writer.blob(entry.config)
             writer.i64(entry.timestamp)
-        case DeleteConsumer() | ReleaseForConsumer() | RemoveUnneeded():
+        case DeleteConsumer() | ReleaseForConsumer() | RemoveUnneeded() | BeginRemoval():
             _write_removal(writer, entry)
         case ForConsumer():
             writer.u64(_FOR_CONSUMER)
@@ -287,8 +305,11 @@ def _choose_copied_entry_type_tag(entry: Copied) -> int:
     return _MIRRORED_WITH_ID if entry.rules >= RULES_8 else _COPIED
 
 
-def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | RemoveUnneeded) -> None:
+def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | RemoveUnneeded | BeginRemoval) -> None:
     match entry:
+        case BeginRemoval():
+            writer.u64(_BEGIN_REMOVAL)
+            writer.blob(encode_long_removal(entry.last))
         case DeleteConsumer():
             writer.u64(_FORGET_CONSUMER if entry.keeps_messages else _DELETE_CONSUMER)
             writer.text(entry.name)
@@ -322,7 +343,7 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return read_stream_entry(reader)
     if kind == _CREATE_CONSUMER:
         return CreateConsumer(reader.text(), reader.blob(), reader.i64())
-    if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER, _RELEASE_FOR_CONSUMER, _REMOVE_UNNEEDED}:
+    if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER, _RELEASE_FOR_CONSUMER, _REMOVE_UNNEEDED, _BEGIN_REMOVAL}:
         return _read_removal_entry(reader, kind)
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
@@ -346,7 +367,11 @@ def _read_entry(reader: Reader) -> GroupEntry:
     raise CorruptData(f"unknown kind of group entry: {kind}")
 
 
-def _read_removal_entry(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | RemoveUnneeded:
+def _read_removal_entry(
+    reader: Reader, kind: int
+) -> DeleteConsumer | ReleaseForConsumer | RemoveUnneeded | BeginRemoval:
+    if kind == _BEGIN_REMOVAL:
+        return BeginRemoval(decode_long_removal(reader.blob()))
     if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER}:
         return DeleteConsumer(reader.text(), keeps_messages=kind == _FORGET_CONSUMER)
     if kind == _RELEASE_FOR_CONSUMER:
@@ -354,6 +379,23 @@ def _read_removal_entry(reader: Reader, kind: int) -> DeleteConsumer | ReleaseFo
         return ReleaseForConsumer(name, reader.u64(), end)
     end = reader.u64()
     return RemoveUnneeded(reader.u64(), end)
+
+
+def encode_long_removal(entry: LongRemoval) -> bytes:
+    """Return the canonical encoding of ``entry``."""
+    writer = Writer()
+    _write_uncommon_entry(writer, entry)
+    return writer.to_bytes()
+
+
+def decode_long_removal(data: bytes) -> LongRemoval:
+    """Decode the result of ``encode_long_removal``. Raise ``CorruptData`` if the bytes are another entry."""
+    reader = Reader(data)
+    entry = None if Reader(data).u64() == _BEGIN_REMOVAL else _read_entry(reader)
+    if not isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded)):
+        raise CorruptData("the beginning of a removal names an entry that is not a removal")
+    reader.end()
+    return entry
 
 
 def _read_publish(reader: Reader) -> Publish:

@@ -7,6 +7,7 @@ from typing import TypeAlias, final
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.stream.copied import Unexpected
 from refjs.core.stream.entries import Outcome, Purge, Skipped, Stored
+from refjs.core.types.steps import Steps
 
 
 @final
@@ -72,3 +73,13 @@ def is_rollup(outcome: GroupOutcome) -> bool:
     if isinstance(outcome, Stored):
         return outcome.rolled_up != b""
     return outcome.replaced if isinstance(outcome, BatchStored) else isinstance(outcome, Skipped) and outcome.empties
+
+
+@final
+class Unfinished:
+    """The rest of an entry that may take long. The replica is inconsistent until ``steps`` has ended."""
+
+    __slots__ = ("steps",)
+
+    def __init__(self, steps: Steps[GroupOutcome]) -> None:
+        self.steps = steps

@@ -7,31 +7,37 @@ acknowledged messages the stream removes.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, assert_never, final
 
-from refjs.core.consumer.consumer import Applied, Consumer, Delivery, Start, patterns_of
-from refjs.core.consumer.entries import ConsumerEntry, Deliver, Reconfigure, Reset
-from refjs.core.consumer.snapshot import read_consumer, write_consumer
-from refjs.core.replica import retention
+from refjs.core.consumer.consumer import Applied, Consumer, Delivery
+from refjs.core.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Reconfigure, Reset, Terminate
+from refjs.core.consumer.snapshot import read_consumer, write_consumer_in_steps
+from refjs.core.replica import consumer_changes, retention
 from refjs.core.replica.entries import (
     Adopt,
+    BeginRemoval,
     CreateConsumer,
     DeleteConsumer,
     ForConsumer,
     GroupEntry,
+    LongRemoval,
     PublishBatch,
     Publishes,
     RareEntry,
     ReleaseForConsumer,
     RemoveUnneeded,
     RestorePart,
+    decode_long_removal,
+    encode_long_removal,
 )
-from refjs.core.replica.incremental import LateCounts
-from refjs.core.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, PublishOutcomes
-from refjs.core.replica.start_position import find_start, start_seq_if_count_is_slow
+from refjs.core.replica.outcomes import (
+    BatchStored,
+    GroupOutcome,
+    PublishOutcomes,
+    Unfinished,
+)
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.storage.codec import CorruptData, Reader, Writer, digest
 from refjs.core.stream import paging
@@ -51,14 +57,14 @@ from refjs.core.stream.entries import (
     Refused,
     Removal,
     Removed,
-    Skipped,
     Stored,
     TrimPerSubject,
     TrimRange,
 )
+from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.message_index import VERSION as _INDEX_VERSION
 from refjs.core.stream.schedules import target_subject
-from refjs.core.stream.search import count_matching_from, is_count_expensive, last_per_subject, next_matching_message
+from refjs.core.stream.search import count_matching, find_next_message
 from refjs.core.stream.snapshot import (
     copy_to_body_store,
     encode_checkpoint_head_tail,
@@ -74,22 +80,24 @@ from refjs.core.subject.grammar import has_no_empty_tokens, is_subset, is_valid_
 from refjs.core.subject.interest import Interest
 from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.plain import decode_consumer_config, decode_stream_config
+from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rules_level import RULES_7, RULES_8
-from refjs.core.types.units import Nanos, Subject
+from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_into_chunks
+from refjs.core.types.units import Nanos, Seq, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
 _INDEX_VERSION_OF_0_3_0: Final = 3
 
 
-def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes]) -> bytes:
-    """Build a checkpoint from the index of ``store`` and the result of ``Replica.checkpoint_prefix_and_suffix``."""
+def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes], subjects: bytes) -> bytes:
+    """Build a checkpoint from the index of ``store``, ``checkpoint_prefix_and_suffix`` and ``encode_subjects``."""
     writer = Writer()
     writer.u64(_INDEX_VERSION)
     writer.write_raw_bytes(around[0])
-    paging.save_all_and_write_index(store, writer)
-    return writer.to_bytes() + around[1]
+    paging.save_all_and_write_index(store, writer, subjects)
+    writer.write_raw_bytes(around[1])
+    return writer.to_bytes()
 
 
 @final
@@ -111,8 +119,11 @@ class Replica:
         self.consumers: dict[str, Consumer] = {}
         self._interest: Interest[Consumer] = Interest()
         # Consumers with unacknowledged deliveries that no longer match their filters.
-        self._strayed: dict[str, Consumer] = {}
-        self.late_counts = LateCounts()
+        self.strayed: dict[str, Consumer] = {}
+        self.begun: dict[bytes, LongRemoval] = {}
+        """The last entry of each removal that has begun and not finished, by its encoding."""
+        self.encoded: tuple[bytes, bytes, bytes] | None = None
+        """The parts of the next checkpoint that ``encode_ahead`` has made. The next entry discards them."""
         self.terminated: list[tuple[str, Delivery | None]] = []
         """The pending deliveries that ended because their message was removed from the stream.
 
@@ -135,65 +146,94 @@ class Replica:
 
     def apply(self, entry: GroupEntry) -> GroupOutcome:
         """Apply a committed entry. The outcome depends only on the replica's state and the entry."""
+        outcome = self.start_entry(entry)
+        return finish(outcome.steps) if isinstance(outcome, Unfinished) else outcome
+
+    def start_entry(self, entry: GroupEntry) -> GroupOutcome | Unfinished:
+        """Do what ``apply`` does, but leave it to the caller to run the steps of an entry that may take long."""
+        self.encoded = None
         if isinstance(entry, Publish):
-            return self._publish(entry)
+            if self.stream.window.ages and self.stream.window.has_many_expired(entry.timestamp):
+                return Unfinished(self._forget_ids_and_apply(entry, entry.timestamp))
+            outcome = self._publish(entry, rolls_up=False)
+            return outcome if self.stream.rollup is None else Unfinished(self._roll_up(outcome))
         if isinstance(entry, Publishes):
+            if entry.messages and self.stream.window.has_many_expired(entry.messages[0].timestamp):
+                return Unfinished(self._forget_ids_and_apply(entry, entry.messages[0].timestamp))
             return PublishOutcomes([self._publish(message) for message in entry.messages])
         if isinstance(entry, ForConsumer):
             return self._for_consumer(entry)
         if isinstance(entry, Copied):
-            outcome = self._copy(entry)
-            if not isinstance(outcome, Stored):
+            copied = self._copy(entry)
+            if not isinstance(copied, Stored):
                 self.stream.store.add_stray(entry.message.location)
-            return outcome
-        return self._apply_uncommon_entry(entry)
+            if self.stream.rollup is None or isinstance(copied, Unexpected):
+                return copied
+            return Unfinished(self._roll_up(copied))
+        return Unfinished(self._apply_uncommon_entry(entry))
 
-    def _apply_uncommon_entry(self, entry: RareEntry) -> GroupOutcome:
+    def _forget_ids_and_apply(self, entry: Publish | Publishes, timestamp: Nanos) -> Steps[GroupOutcome]:
+        yield from self.stream.window.forget_in_steps(timestamp)
+        outcome = self.start_entry(entry)
+        return (yield from outcome.steps) if isinstance(outcome, Unfinished) else outcome
+
+    def _apply_uncommon_entry(self, entry: RareEntry) -> Steps[GroupOutcome]:
+        if self.begun and isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded)):
+            last = DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
+            self.begun.pop(encode_long_removal(last), None)
         match entry:  # In compiled code, ``match`` is slower than ``isinstance``, so only rare entries use it.
             case PublishBatch():
-                return self._publish_batch(entry)
+                return (yield from self._publish_batch(entry))
             case Fire():
-                return self._fire_schedule(entry)
+                return (yield from self._roll_up(self._fire_schedule(entry)))
             case PassOver():
                 if entry.seq > self.stream.store.last_seq:
                     self.stream.store.pass_over(entry.seq + 1)
                 return Removed(0)
             case Adopt():
-                return self._adopt_config_if_newer(entry)
+                return (yield from self._adopt_config_if_newer(entry))
             case RestorePart():
-                return self._apply_restore_part(entry)
+                return (yield from self._apply_restore_part(entry))
             case Configure():
-                return self._apply_stream_config(entry)
+                return (yield from self._apply_stream_config(entry))
             case CreateConsumer():
-                return self._create_consumer(entry)
+                return (yield from consumer_changes.create_consumer(self, entry))
             case DeleteConsumer():
-                return self._delete_consumer(entry)
+                return (yield from consumer_changes.delete_consumer(self, entry))
             case _:
-                return self._apply_removal(entry)
+                return (yield from self._apply_removal(entry))
 
-    def _apply_removal(self, entry: Removal | Expire | ReleaseForConsumer | RemoveUnneeded) -> Outcome:
+    def _apply_removal(
+        self, entry: Removal | Expire | ReleaseForConsumer | RemoveUnneeded | BeginRemoval
+    ) -> Steps[Outcome]:
         match entry:
+            case BeginRemoval():
+                self.begun[encode_long_removal(entry.last)] = entry.last
+                return Removed(0)
             case Purge():
-                return self._apply_purge(entry)
+                return (yield from self._apply_purge(entry))
             case PurgeRange():
-                return self._remove_purged_messages(entry)
+                return (yield from self._remove_purged_messages(entry))
             case Expire() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
-                return self._remove_messages(entry)
+                return (yield from self._remove_messages(entry))
             case ReleaseForConsumer():
-                return self._release_consumer_messages(entry)
+                return (yield from self._remove_unneeded(entry, self.without(entry.name), unwanted=True))
             case RemoveUnneeded():
-                return self._remove_no_interest_messages(entry)
+                interested = self.find_retaining_consumers
+                return (yield from self._remove_unneeded(entry, interested, unwanted=not self.consumers))
             case _:
                 assert_never(entry)
 
     def apply_unchecked(self, entry: Publish | Copied) -> None:
         """Store a message without its checks, because it was accepted before earlier entries were lost."""
-        if isinstance(entry, Publish):
-            self._publish(entry, checked=True)
-        elif not isinstance(self._copy(entry, checked=True), Stored):
+        outcome = self._publish(entry, checked=True) if isinstance(entry, Publish) else self._copy(entry, checked=True)
+        if isinstance(entry, Copied) and not isinstance(outcome, Stored):
             self.stream.store.add_stray(entry.message.location)
+        if not isinstance(outcome, Unexpected):
+            finish(self._roll_up(outcome))
 
-    def _publish(self, entry: Publish, *, checked: bool = False) -> Outcome:
+    def _publish(self, entry: Publish, *, checked: bool = False, rolls_up: bool = True) -> Outcome:
+        """Store a message. Without ``rolls_up``, the caller must run ``_roll_up``."""
         stream = self.stream
         consumers = self.consumers_for_subject(entry.subject) if self.consumers else ()
         wanted = bool(consumers) or stream.config.retention is not Retention.INTEREST
@@ -204,23 +244,28 @@ class Replica:
             stream.store.add_stray(entry.location)
         if self.consumers or stream.removed:
             self._notify_consumers_of_publish(outcome, consumers)
+        if stream.rollup is not None and rolls_up:
+            finish(self._roll_up(outcome))
         return outcome
 
     def _notify_consumers_of_publish(self, outcome: Outcome, consumers: tuple[Consumer, ...]) -> None:
         """Update the consumers after a publish. Even a message that is not stored can remove others."""
         if isinstance(outcome, Stored):
-            self._notify_consumers_of_stored(outcome, consumers)
-        elif isinstance(outcome, Skipped):
-            self._notify_consumers_of_removals()
-            if outcome.empties:
-                self._notify_purged(b"")
+            for consumer in consumers:
+                consumer.stored(outcome.message)
+        if self.stream.removed and self.stream.rollup is None:
+            self._notify_consumers_of_removals(self.stream.take_removed_messages())
 
-    def _notify_consumers_of_stored(self, outcome: Stored, consumers: tuple[Consumer, ...]) -> None:
-        for consumer in consumers:
-            consumer.stored(outcome.message)
-        self._notify_consumers_of_removals()
-        if outcome.rolled_up:
-            self._notify_purged(outcome.message.subject if outcome.rolled_up == b"sub" else b"")
+    def _roll_up(self, outcome: Outcome) -> Steps[Outcome]:
+        """Finish a message that is a rollup, and return its ``outcome``. Consumers treat a rollup like a purge."""
+        if self.stream.rollup is not None:
+            yield from self.stream.roll_up()
+            yield from self.report_removals()
+            is_of_subject = isinstance(outcome, Stored) and outcome.rolled_up == b"sub"
+            yield from self._notify_purged(
+                outcome.message.subject if isinstance(outcome, Stored) and is_of_subject else b""
+            )
+        return outcome
 
     def _fire_schedule(self, entry: Fire) -> Outcome:
         schedule = self.stream.store.get(entry.seq)
@@ -228,10 +273,7 @@ class Replica:
         if not target and schedule is not None and schedule.find_loss() is None:
             target = target_subject(schedule)
         outcome = self.stream.fire(entry, wanted=self.would_retain_subject(target), reformats=self.applies_format_5)
-        if isinstance(outcome, Stored):
-            self._notify_consumers_of_stored(outcome, self.consumers_for_subject(target))
-        else:
-            self._notify_consumers_of_removals()
+        self._notify_consumers_of_publish(outcome, self.consumers_for_subject(target))
         return outcome
 
     def _copy(self, entry: Copied, *, checked: bool = False) -> Outcome | Unexpected:
@@ -253,105 +295,128 @@ class Replica:
 
     def would_retain_subject(self, subject: Subject) -> bool:
         """Return whether the retention policy would store a message on ``subject``, given the consumers (STR-RET)."""
-        return self.stream.config.retention is not Retention.INTEREST or bool(self._find_retaining_consumers(subject))
+        return self.stream.config.retention is not Retention.INTEREST or bool(self.find_retaining_consumers(subject))
 
-    def _find_retaining_consumers(self, subject: Subject) -> tuple[Consumer, ...]:
+    def find_retaining_consumers(self, subject: Subject) -> tuple[Consumer, ...]:
         """Return the consumers for which the retention policy keeps a message on ``subject``."""
         return () if self.applies_format_5 and not has_no_empty_tokens(subject) else self.consumers_for_subject(subject)
 
-    def _publish_batch(self, entry: PublishBatch) -> BatchStored | Refused:
+    def _publish_batch(self, entry: PublishBatch) -> Steps[BatchStored | Refused]:
         error = check_batch(self.stream, entry.messages, admits_rollups=entry.rules >= RULES_7)
         if error is not None:
             for message in entry.messages:
                 self.stream.store.add_stray(message.location)
             return Refused(error)
-        outcomes = [self._publish(message, checked=True) for message in entry.messages]
+        outcomes: list[Outcome] = []
+        for message in entry.messages:
+            outcome = self._publish(message, checked=True, rolls_up=False)
+            outcomes.append(outcome if self.stream.rollup is None else (yield from self._roll_up(outcome)))
         # Only an increment can still fail, if its counter lost its total after the leader's ``check_counters``.
         refusals = [outcome for outcome in outcomes if isinstance(outcome, Refused)]
         if len(refusals) == len(outcomes):
             return refusals[0]
         return BatchStored([outcome for outcome in outcomes if not isinstance(outcome, Refused)])
 
-    def _notify_purged(self, pattern: Subject) -> None:
+    def _notify_purged(self, pattern: Subject) -> Steps[None]:
         """Move consumers past the messages that a purge of ``pattern`` removed (CON-PRG-003).
 
         An empty ``pattern`` means that the purge applied to all subjects.
         """
-        store = self.stream.store
+        store, first_left = self.stream.store, 0
         for consumer in self.consumers.values():
             filters = consumer.filters or _EVERYTHING
             if not pattern:
                 consumer.purged(store.first_seq)
             elif all(is_subset(each, pattern) for each in filters):
-                left = next_matching_message(store, [pattern], 0)
-                consumer.purged(store.last_seq + 1 if left is None else left.seq)
+                if not first_left:
+                    left = yield from find_next_message(store, [pattern], 0)
+                    first_left = store.last_seq + 1 if left is None else left.seq
+                consumer.purged(first_left)
                 if not is_valid_pattern(pattern):  # An inner ``>`` moves the consumer past messages that stay.
-                    self.late_counts.cancel_count(consumer)
-                    consumer.num_pending = count_matching_from(store, consumer.filters, consumer.next_seq)
+                    consumer.num_pending = yield from count_matching(store, consumer.filters, consumer.next_seq)
             elif any(is_subset(each, pattern) or is_subset(pattern, each) for each in filters):
                 consumer.purged(store.first_seq)
+            yield len(filters)
 
-    def _notify_consumers_of_removals(self, *, purged: bool = False) -> None:
+    def report_removals(self, *, purged: bool = False) -> Steps[None]:
+        """Tell the consumers of the messages that the stream has removed."""
         removed = self.stream.take_removed_messages()
+        removed.reverse()  # Each message is freed when it has been reported.
+        while removed:
+            self._notify_consumers_of_removals(removed[: -CHUNK - 1 : -1], purged=purged)
+            del removed[-CHUNK:]
+            yield CHUNK // 2 if self.consumers else 1
+        yield from self.stream.expiry.drop_removed_ttls()
+
+    def _notify_consumers_of_removals(self, removed: list[StoredMessage], *, purged: bool = False) -> None:
         if self.removals is not None:
             self.removals += removed
-        for message in removed:
-            if self.late_counts.tallies:
-                self.late_counts.adjust_for_removal(message)
+        for message in removed if self.consumers else ():
             for consumer in self._find_removal_affected_consumers(message.subject):
                 delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
                 if delivery is not None:  # A None delivery causes no advisory (CON-PRG-004).
                     self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
 
-    def _notify_consumers_of_markers(self, markers: list[Stored]) -> None:
+    def _notify_consumers_of_markers(self, markers: list[Stored]) -> Steps[None]:
         """Notify the consumers of new delete markers, including those that a limit has already removed.
 
-        ``_notify_consumers_of_removals`` reports the removal of such a marker, so the consumers must count it first.
+        ``report_removals`` reports the removal of such a marker, so the consumers must count it first.
         """
-        for marker in [stored.message for stored in markers]:
-            for consumer in self.consumers_for_subject(marker.subject):
-                consumer.stored(marker)
+        for marker in markers:
+            for consumer in self.consumers_for_subject(marker.message.subject):
+                consumer.stored(marker.message)
+            yield 1
 
-    def _purge_all(self, entry: Purge) -> Outcome:
+    def _purge_all(self, entry: Purge) -> Steps[Outcome]:
         """Purge all messages. To keep this fast, consumers are notified only of their unacknowledged messages."""
         stream, consumers = self.stream, self.consumers.values()
-        delivered = sorted({seq for consumer in consumers for seq in consumer.unacked_seqs()})
-        known = [message for seq in delivered if (message := stream.store.get(seq)) is not None]
+        delivered, known = dict[Seq, None](), list[StoredMessage]()
+        for consumer in consumers:
+            for chunk in split_into_chunks(consumer.unacked_seqs()):
+                delivered.update(dict.fromkeys(chunk))
+                yield 1
+            yield 1
+        for seq in (yield from sort_in_steps(list(delivered))):
+            if (message := stream.store.get(seq)) is not None:
+                known.append(message)
+            yield 1
         outcome = stream.apply(entry)
         if isinstance(outcome, Removed):
-            stream.removed += known
-            self._notify_consumers_of_removals(purged=True)
+            stream.removed, known = known, []
+            yield from self.report_removals(purged=True)
             for consumer in consumers:
                 consumer.clear_backlog()
-                self.late_counts.cancel_count(consumer)
+                yield 1
             self.is_emptied |= outcome.count > 0
-            self._notify_purged(entry.subject)
+            yield from self._notify_purged(entry.subject)
         return outcome
 
-    def _apply_purge(self, entry: Purge) -> Outcome:
+    def _apply_purge(self, entry: Purge) -> Steps[Outcome]:
         if self.stream.is_emptied_by_purge(entry):
-            return self._purge_all(entry)
-        outcome = self._remove_purged_messages(entry)
+            return (yield from self._purge_all(entry))
+        outcome = yield from self._remove_purged_messages(entry)
         if isinstance(outcome, Removed):
-            self._notify_purged(entry.subject)
+            yield from self._notify_purged(entry.subject)
         return outcome
 
-    def _remove_purged_messages(self, entry: Purge | PurgeRange) -> Outcome:
+    def _remove_purged_messages(self, entry: Purge | PurgeRange) -> Steps[Outcome]:
         """Remove the messages that a purge selects, without moving the consumers forward."""
-        outcome = self.stream.apply(entry)
-        self._notify_consumers_of_removals(purged=True)
+        outcome = yield from self.stream.apply_in_steps(entry)
+        yield from self.report_removals(purged=True)
         if isinstance(outcome, Removed):
             self.is_emptied |= outcome.count > 0 and not len(self.stream.store)
         return outcome
 
-    def _remove_messages(self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject) -> Outcome:
+    def _remove_messages(
+        self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
+    ) -> Steps[Outcome]:
         to_remove = self.stream.store.get(entry.seq) if isinstance(entry, DeleteMessage) and entry.erases else None
-        outcome = self.stream.apply(entry)
+        outcome = yield from self.stream.apply_in_steps(entry)
         if to_remove is not None and isinstance(outcome, Removed):
             self.erased.append(to_remove)
         if isinstance(outcome, Removed):
-            self._notify_consumers_of_markers(outcome.markers)
-        self._notify_consumers_of_removals()
+            yield from self._notify_consumers_of_markers(outcome.markers)
+        yield from self.report_removals()
         return outcome
 
     def _recreate_stream_if_unused(self, config: StreamConfig) -> None:
@@ -367,7 +432,7 @@ class Replica:
             if stream.store.first_seq and not stream.config.first_seq and not config.first_seq:
                 self.stream.store.pass_over(1)  # An empty backup has been restored, which starts at sequence 1.
 
-    def _apply_restore_part(self, entry: RestorePart) -> Outcome:
+    def _apply_restore_part(self, entry: RestorePart) -> Steps[Outcome]:
         if not self.restoring and self.stream.config.first_seq:  # Keep the backup's sequence numbers.
             self._recreate_stream_if_unused(replace(self.stream.config, first_seq=0))
         self.restoring = entry.more
@@ -378,13 +443,13 @@ class Replica:
             self.positions.rebuild_from_headers(entry.messages)
         for encoded in entry.consumers:
             consumer = read_consumer(Reader(encoded))
-            consumer.num_pending = count_matching_from(self.stream.store, consumer.filters, consumer.next_seq)
+            consumer.num_pending = yield from count_matching(self.stream.store, consumer.filters, consumer.next_seq)
             self.consumers[consumer.name] = consumer
-            self._index_consumer(consumer)
-            self.track_unacked_outside_filters(consumer)
+            self.index_consumer(consumer)
+            yield from self.track_unacked_outside_filters(consumer)
         return Removed(0)
 
-    def _adopt_config_if_newer(self, entry: Adopt) -> Outcome:
+    def _adopt_config_if_newer(self, entry: Adopt) -> Steps[Outcome]:
         if entry.revision <= self.revision:
             return Removed(0)
         if not self.revision:  # Set the initial configuration directly, to keep any restored messages.
@@ -396,85 +461,23 @@ class Replica:
             self.stream.store.clear()
             self.positions = Positions()
         self.revision = entry.revision
-        return self._apply_stream_config(Configure(entry.config, entry.timestamp, rules=entry.rules))
+        return (yield from self._apply_stream_config(Configure(entry.config, entry.timestamp, rules=entry.rules)))
 
     def _find_removal_affected_consumers(self, subject: Subject) -> list[Consumer]:
         """Return the consumers that can be affected by the removal of a message on ``subject``."""
-        strayed = [consumer for consumer in self._strayed.values() if not consumer.wants(subject)]
+        strayed = [consumer for consumer in self.strayed.values() if not consumer.wants(subject)]
         return [*self.consumers_for_subject(subject), *strayed]
 
-    def _apply_stream_config(self, entry: Configure) -> Outcome:
+    def _apply_stream_config(self, entry: Configure) -> Steps[Outcome]:
         before = self.stream.config.retention
-        outcome = self.stream.apply(entry)
+        outcome = yield from self.stream.apply_in_steps(entry)
         if isinstance(outcome, Removed):
-            self._notify_consumers_of_markers(outcome.markers)
-        retention.apply_policy_change(
-            self.stream, before, self._find_retaining_consumers, has_consumers=bool(self.consumers)
+            yield from self._notify_consumers_of_markers(outcome.markers)
+        yield from retention.apply_policy_change(
+            self.stream, before, self.find_retaining_consumers, has_consumers=bool(self.consumers)
         )
-        self._notify_consumers_of_removals()
+        yield from self.report_removals()
         return outcome
-
-    def _create_consumer(self, entry: CreateConsumer) -> ConsumerMade:
-        consumer = self.consumers.get(entry.name)
-        if consumer is None:
-            config = decode_consumer_config(entry.config)
-            seq = (
-                start_seq_if_count_is_slow(self.stream, config, entry.timestamp) if self.late_counts.are_allowed else 0
-            )
-            start = Start(seq, 0, []) if seq else find_start(self.stream, config, entry.timestamp)
-            consumer = Consumer(entry.name, config, entry.timestamp, start)
-            if seq:
-                self.late_counts.start_pending_count(self.stream.store, consumer)
-            self.consumers[entry.name] = consumer
-            self._index_consumer(consumer)
-        else:
-            self._reconfigure_consumer(consumer, Reconfigure(entry.config))
-        return ConsumerMade(consumer)
-
-    def _reconfigure_consumer(self, consumer: Consumer, entry: Reconfigure) -> Applied:
-        filters = consumer.filters
-        stays = patterns_of(decode_consumer_config(entry.config)) == filters
-        kept = [] if stays else retention.messages_kept_for_consumer(self.stream, consumer)
-        self._unindex_consumer(consumer)
-        applied = consumer.apply(entry)
-        self._index_consumer(consumer)
-        if consumer.filters != filters:
-            self._apply_filter_change(consumer)
-            retention.remove_acked(self.stream, kept, self._find_retaining_consumers)
-            self._notify_consumers_of_removals()
-        return applied
-
-    def _reset_consumer(self, consumer: Consumer, entry: Reset) -> Applied:
-        kept = retention.messages_kept_for_consumer(self.stream, consumer)
-        applied = consumer.apply(entry)
-        if entry.to_latest:
-            store = self.stream.store
-            latest = [seq for seq in last_per_subject(store, consumer.filters) if seq >= consumer.next_seq]
-            if latest:
-                consumer.first, consumer.next_seq = OrderedDict.fromkeys(latest), store.last_seq + 1
-        self._recount_pending(consumer)
-        self._strayed.pop(consumer.name, None)
-        retention.remove_acked(self.stream, kept, self._find_retaining_consumers)
-        self._notify_consumers_of_removals()
-        return applied
-
-    def _apply_filter_change(self, consumer: Consumer) -> None:
-        """Recompute ``num_pending`` after a filter change. Earlier deliveries remain valid (CON-CFG-035)."""
-        store = self.stream.store
-        first = [message for seq in consumer.first if (message := store.get(seq)) is not None]
-        consumer.first = OrderedDict.fromkeys([each.seq for each in first if consumer.wants(each.subject)])
-        self._recount_pending(consumer)
-        self.track_unacked_outside_filters(consumer)
-
-    def _recount_pending(self, consumer: Consumer) -> None:
-        """Recompute the consumer's ``num_pending``. A follower may count a large stream in the background."""
-        store, late = self.stream.store, self.late_counts
-        late.cancel_count(consumer)
-        consumer.num_pending = len(consumer.first)
-        if late.are_allowed and is_count_expensive(store, consumer.filters, consumer.next_seq):
-            late.start_pending_count(store, consumer)
-        else:
-            consumer.num_pending += count_matching_from(store, consumer.filters, consumer.next_seq)
 
     def reconcile_consumer(self, consumer: Consumer) -> None:
         """Drop the missing messages from a consumer that was not told of every change, and recount ``num_pending``."""
@@ -482,68 +485,56 @@ class Replica:
         for seq in [*consumer.unacked_seqs(), *consumer.first]:
             if seq not in store:
                 consumer.removed(StoredMessage(seq, stream.timestamp, b"", 0, b""), stream.timestamp)
-        consumer.num_pending = len(consumer.first) + count_matching_from(store, consumer.filters, consumer.next_seq)
+        finish(consumer_changes.recount_pending(self, consumer))
         # If a consumer's deletion and creation were lost, it now has the deliveries of its successor.
-        self.track_unacked_outside_filters(consumer)
+        finish(self.track_unacked_outside_filters(consumer))
 
-    def finish_pending_counts(self) -> None:
-        """Finish all background counts of ``num_pending``, so that every consumer's value is exact."""
-        self.late_counts.finish_all_counts(self.stream.store)
-
-    def track_unacked_outside_filters(self, consumer: Consumer) -> None:
+    def track_unacked_outside_filters(self, consumer: Consumer) -> Steps[None]:
         """Track ``consumer`` separately if it has unacknowledged messages that its filters no longer match."""
-        if self._has_unacked_outside_filters(consumer):
-            self._strayed[consumer.name] = consumer
+        if (yield from self._has_unacked_outside_filters(consumer)):
+            self.strayed[consumer.name] = consumer
 
-    def _has_unacked_outside_filters(self, consumer: Consumer) -> bool:
+    def _has_unacked_outside_filters(self, consumer: Consumer) -> Steps[bool]:
         """Return whether a consumer has an unacknowledged delivery that its filters do not match."""
-        store = self.stream.store
-        delivered = [message for seq in consumer.unacked_seqs() if (message := store.get(seq)) is not None]
-        return not all(consumer.wants(message.subject) for message in delivered)
+        for seq in consumer.unacked_seqs() if consumer.filters else ():
+            if (message := self.stream.store.get(seq)) is not None and not consumer.wants(message.subject):
+                return True
+            yield 1
+        return False
 
-    def _release_consumer_messages(self, entry: ReleaseForConsumer) -> Removed:
+    def _remove_unneeded(
+        self, entry: ReleaseForConsumer | RemoveUnneeded, interested: retention.Interested, *, unwanted: bool
+    ) -> Steps[Removed]:
+        """Remove the unneeded messages of one range. Those without a matching consumer stay, unless ``unwanted``."""
         store, before = self.stream.store, len(self.stream.store)
-        messages = store.messages_between(entry.start, entry.end, lambda _subject: True)
-        retention.remove_acked(self.stream, messages, self.without(entry.name))
-        self._notify_consumers_of_removals()
+        end = max(entry.end, 1)
+        for messages in walk_messages(store, entry.start, end, lambda each: unwanted or bool(interested(each))):
+            retention.remove_acked(self.stream, messages, interested)
+            yield CHUNK
+        yield from self.report_removals()
         return Removed(before - len(store))
 
-    def _remove_no_interest_messages(self, entry: RemoveUnneeded) -> Removed:
-        """Remove the messages in one sequence range that no consumer needs, when switching to interest retention."""
-        before, all_go = len(self.stream.store), not self.consumers
-        messages = self.stream.store.messages_between(
-            entry.start, entry.end, lambda each: all_go or bool(self._find_retaining_consumers(each))
-        )
-        retention.remove_acked(self.stream, messages, self._find_retaining_consumers)
-        self._notify_consumers_of_removals()
-        return Removed(before - len(self.stream.store))
-
-    def _delete_consumer(self, entry: DeleteConsumer) -> ConsumerGone:
-        name = entry.name
-        consumer = self.consumers.pop(name, None)
-        if consumer is None:
-            return ConsumerGone(found=False)
-        self._unindex_consumer(consumer)
-        self._strayed.pop(name, None)
-        self.late_counts.cancel_count(consumer)
-        # ``without`` visits every consumer.
-        if self.stream.config.retention is Retention.INTEREST and not entry.keeps_messages:
-            retention.consumer_deleted(self.stream, self.without(name), was_last=not self.consumers)
-        self._notify_consumers_of_removals()
-        return ConsumerGone(found=True)
-
-    def _for_consumer(self, entry: ForConsumer) -> Applied:
-        consumer = self.consumers.get(entry.name)
+    def _for_consumer(self, entry: ForConsumer) -> Applied | Unfinished:
+        consumer, change = self.consumers.get(entry.name), entry.entry
         if consumer is None:
             return Applied()
-        if isinstance(entry.entry, Reconfigure):
-            return self._reconfigure_consumer(consumer, entry.entry)
-        if isinstance(entry.entry, Reset):
-            return self._reset_consumer(consumer, entry.entry)
-        applied = consumer.apply(self._still_there(entry.entry))
+        if isinstance(change, Reconfigure):
+            return Unfinished(consumer_changes.reconfigure_consumer(self, consumer, change))
+        if isinstance(change, Reset):
+            return Unfinished(consumer_changes.reset_consumer(self, consumer, change))
+        if isinstance(change, (Acknowledge, Terminate)) and consumer.may_ack_many():
+            return Unfinished(self._acknowledge_many(consumer, change))
+        applied = consumer.apply(self._still_there(change))
         if applied.removed:
-            retention.acknowledged(self.stream, applied.removed, self._find_retaining_consumers)
-            self._notify_consumers_of_removals()
+            retention.acknowledged(self.stream, applied.removed, self.find_retaining_consumers)
+            self._notify_consumers_of_removals(self.stream.take_removed_messages())
+        return applied
+
+    def _acknowledge_many(self, consumer: Consumer, entry: Acknowledge | Terminate) -> Steps[Applied]:
+        applied = Applied()
+        yield from consumer.acknowledge_through(entry, applied)
+        yield from retention.remove_unless_needed(self.stream, applied.removed, self.find_retaining_consumers)
+        yield from self.report_removals()
         return applied
 
     def _still_there(self, entry: ConsumerEntry) -> ConsumerEntry:
@@ -554,11 +545,13 @@ class Replica:
             return Deliver(seqs, entry.timestamp, entry.revision, entry.rules, entry.repeats)
         return entry
 
-    def _index_consumer(self, consumer: Consumer) -> None:
+    def index_consumer(self, consumer: Consumer) -> None:
+        """Let ``consumers_for_subject`` find the consumer by its current filters."""
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.insert(pattern, consumer)
 
-    def _unindex_consumer(self, consumer: Consumer) -> None:
+    def unindex_consumer(self, consumer: Consumer) -> None:
+        """Undo ``index_consumer``."""
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.remove(pattern, consumer)
 
@@ -581,13 +574,19 @@ class Replica:
     def without(self, name: str) -> retention.Interested:
         """Return a function that lists the consumers interested in a subject, excluding the consumer ``name``.
 
-        The returned function is optimized to be called for a very large number of subjects, and lists the consumers in
-        no particular order.
+        If none of the others has a filter, they have no interest in a subject with an empty token.
         """
-        others = tuple([each for each in self.consumers.values() if each.name != name])
-        if not any(each.filters for each in others):
-            return lambda subject: others if has_no_empty_tokens(subject) else ()
-        return lambda subject: tuple([each for each in self._find_retaining_consumers(subject) if each.name != name])
+
+        def find_others(subject: Subject) -> tuple[Consumer, ...]:
+            if not has_no_empty_tokens(subject) and not self.has_other_filters(name):
+                return ()
+            return tuple([each for each in self.find_retaining_consumers(subject) if each.name != name])
+
+        return find_others
+
+    def has_other_filters(self, name: str) -> bool:
+        """Return whether a consumer other than ``name`` has a filter."""
+        return any(each.filters for each in self.consumers.values() if each.name != name)
 
     def snapshot(self) -> bytes:
         """Return the whole state as canonical bytes.  The replica does not change."""
@@ -602,7 +601,7 @@ class Replica:
         writer.u64(self.revision)
         writer.write_bool(self.restoring)
         write(writer, self.stream)
-        self._write_rest(writer)
+        finish(self._write_rest(writer))
         return writer.to_bytes()
 
     @staticmethod
@@ -628,17 +627,29 @@ class Replica:
         """Return a checkpoint of the replica that holds the disk locations of messages instead of their bodies.
 
         ``from_index_checkpoint`` rebuilds a replica from the checkpoint. Unlike ``snapshot``, the ``index`` method
-        writes every message to disk and finishes all background counts of ``num_pending``.
+        writes every message to disk.
         """
-        return checkpoint_with_index(self.stream.store, self.checkpoint_prefix_and_suffix())
+        before, after, subjects = self.encoded or finish(self._encode_parts())
+        return checkpoint_with_index(self.stream.store, (before, after), subjects)
+
+    def encode_ahead(self) -> Steps[None]:
+        """Do the part of ``index`` that grows with the subjects, the message IDs and the consumers' deliveries."""
+        self.encoded = self.encoded or (yield from self._encode_parts())
+
+    def _encode_parts(self) -> Steps[tuple[bytes, bytes, bytes]]:
+        before, after = yield from self._encode_prefix_and_suffix()
+        return before, after, (yield from paging.encode_subjects(self.stream.store))
 
     def checkpoint_prefix_and_suffix(self) -> tuple[bytes, bytes]:
         """Return the parts of a checkpoint before and after the index. They do not depend on this server's files."""
-        self.finish_pending_counts()
-        (head, expiry), before, after = encode_checkpoint_head_tail(self.stream), Writer(), Writer()
+        return finish(self._encode_prefix_and_suffix()) if self.encoded is None else self.encoded[:2]
+
+    def _encode_prefix_and_suffix(self) -> Steps[tuple[bytes, bytes]]:
+        head, expiry = yield from encode_checkpoint_head_tail(self.stream)
+        before, after = Writer(), Writer()
         before.u64(self.revision)
         before.write_bool(self.restoring)
-        self._write_rest(after)
+        yield from self._write_rest(after)
         return before.to_bytes() + head, expiry + after.to_bytes()
 
     @classmethod
@@ -661,15 +672,16 @@ class Replica:
         """Copy the replica to ``body_store``. Return the copy and an error text for each unreadable message."""
         stream, lost = copy_to_body_store(self.stream, body_store)
         writer = Writer()
-        self._write_rest(writer)
+        finish(self._write_rest(writer))
         return self._of(self.revision, stream, Reader(writer.to_bytes()), restoring=self.restoring), lost
 
-    def _write_rest(self, writer: Writer) -> None:
+    def _write_rest(self, writer: Writer) -> Steps[None]:
         writer.u64(len(self.consumers))
         for name in sorted(self.consumers):
-            consumer = self.consumers[name]
-            write_consumer(writer, consumer, self.late_counts.num_pending(self.stream.store, consumer))
+            yield from write_consumer_in_steps(writer, self.consumers[name])
         self.positions.encode_into(writer)
+        if self.begun:  # Without this part, the servers of store format 10 can read the state.
+            writer.write_blob_list(list(self.begun))
 
     @classmethod
     def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
@@ -681,9 +693,11 @@ class Replica:
         for _ in range(reader.count()):
             consumer = read_consumer(reader)
             replica.consumers[consumer.name] = consumer
-            replica._index_consumer(consumer)
-            replica.track_unacked_outside_filters(consumer)
+            replica.index_consumer(consumer)
+            finish(replica.track_unacked_outside_filters(consumer))
         replica.positions = Positions.decode_from(reader)
+        if not reader.at_end():
+            replica.begun = {each: decode_long_removal(each) for each in reader.read_blob_list()}
         reader.end()
         return replica
 
@@ -699,7 +713,7 @@ class Replica:
         """Assert the invariants of the stream and its consumers, and their consistency. The replica does not change."""
         self.stream.check_invariants()
         for consumer in self.consumers.values():
-            consumer.check_invariants(is_counting=consumer in self.late_counts.tallies)
+            consumer.check_invariants()
             self._assert_consumer_invariants(consumer)
 
     def _assert_consumer_invariants(self, consumer: Consumer) -> None:
@@ -707,9 +721,6 @@ class Replica:
         assert consumer.delivered.stream_seq <= max(store.last_seq, consumer.next_seq - 1)
         assert all(store.get(seq) is not None for seq, _ in consumer.pending.items())
         assert all(seq in store for seq in consumer.unconfirmed)
-        assert consumer.name in self._strayed or not self._has_unacked_outside_filters(consumer)
-        expected = len(consumer.first) + count_matching_from(
-            store, consumer.filters, consumer.next_seq, use_tally=False
-        )
-        num_pending = self.late_counts.num_pending(store, consumer)
-        assert num_pending == expected, (num_pending, expected)
+        assert consumer.name in self.strayed or not finish(self._has_unacked_outside_filters(consumer))
+        expected = len(consumer.first) + finish(count_matching(store, consumer.filters, consumer.next_seq))
+        assert consumer.num_pending == expected, (consumer.num_pending, expected)

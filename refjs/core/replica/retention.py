@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
 from refjs.core.consumer.consumer import Consumer
+from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import Retention
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Seq, Subject
 
 Interested: TypeAlias = "Callable[[Subject], tuple[Consumer, ...]]"
@@ -33,48 +35,61 @@ def acknowledged(stream: Stream, seqs: list[Seq], interested: Interested) -> Non
         remove_acked(stream, [message for seq in seqs if (message := stream.store.get(seq)) is not None], interested)
 
 
-def messages_kept_for_consumer(stream: Stream, consumer: Consumer) -> list[StoredMessage]:
+def list_kept_for_consumer(stream: Stream, consumer: Consumer) -> Steps[list[Seq]]:
     """Return the messages that interest retention keeps for ``consumer``, regardless of other consumers.
 
     A message that is kept for a consumer may become removable when the consumer's filters or position change.
     """
-    if stream.config.retention is not Retention.INTEREST:
-        return []
-    return [message for message in stream.store.messages() if consumer.needs_message(message)]
+    kept: list[Seq] = []
+    for messages in walk_messages(stream.store) if stream.config.retention is Retention.INTEREST else ():
+        kept += [message.seq for message in messages if consumer.needs_message(message)]
+        yield len(messages)
+    return kept
+
+
+def remove_unless_needed(stream: Stream, seqs: list[Seq], interested: Interested) -> Steps[None]:
+    """Do what ``acknowledged`` does."""
+    for chunk in split_into_chunks(seqs):
+        acknowledged(stream, chunk, interested)
+        yield len(chunk)
 
 
 def find_unneeded_messages(
     stream: Stream, interested: Interested, most: int = 1 << 60, *, unwanted: bool = True
-) -> list[StoredMessage]:
-    """Return the messages that no consumer needs, oldest first.
+) -> Steps[list[Seq]]:
+    """Return the messages that no consumer needs, oldest first. The search ends after more than ``most`` of them.
 
-    The search stops early, with an unsorted result, after it finds more than ``most`` messages. Messages that match no
-    consumer's filter are included only if ``unwanted`` is true.
+    Messages that match no consumer's filter are included only if ``unwanted`` is true.
 
-    A message that an interested consumer has not received yet is always needed. The search never visits undelivered
-    messages, so a large backlog does not slow it down.
+    A message that an interested consumer has not received yet is always needed. The search ends before the undelivered
+    messages, so a large backlog does not slow it down. It goes by sequence, which reads each index page only once.
     """
-    found: list[StoredMessage] = []
-    for chain in stream.store.subjects.values.values():
+    store = stream.store
+    start, end = store.last_seq + 1, 1
+    candidates: dict[Subject, tuple[Consumer, ...]] = {}
+    for chain in store.subjects.values.values():
         consumers = interested(chain.subject)
-        if not consumers and not unwanted:
-            continue
-        end = min([consumer.next_seq for consumer in consumers], default=chain.newest_seq + 1)
-        message = chain.oldest if chain.oldest_seq < end else None
-        while message is not None and message.seq < end:
-            if not any(consumer.awaits(message.seq) for consumer in consumers):
-                found.append(message)
-                if len(found) > most:
-                    return found
-            message = stream.store.next_on_subject(message)
-    return sorted(found, key=_seq_sort_key)
+        delivered_end = min([chain.newest_seq + 1, *[consumer.next_seq for consumer in consumers]])
+        if (consumers or unwanted) and chain.oldest_seq < delivered_end:
+            candidates[chain.subject] = consumers
+            start, end = min(start, chain.oldest_seq), max(end, delivered_end)
+        yield 1
+    found: list[Seq] = []
+    for messages in walk_messages(store, start, end, lambda subject: subject in candidates):
+        found += [m.seq for m in messages if not any(consumer.awaits(m.seq) for consumer in candidates[m.subject])]
+        if len(found) > most:
+            break
+        yield 4 + len(messages) // 2
+    return found
 
 
-def _seq_sort_key(message: StoredMessage) -> Seq:
-    return message.seq
+def _remove_unneeded_messages(stream: Stream, interested: Interested, *, unwanted: bool) -> Steps[None]:
+    for seq in (yield from find_unneeded_messages(stream, interested, unwanted=unwanted)):
+        stream.remove(seq)
+        yield 1
 
 
-def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) -> None:
+def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) -> Steps[None]:
     """Remove the messages that an interest stream kept only for a consumer that has now been deleted.
 
     Messages that were skipped by a consumer reset are removed too.
@@ -85,8 +100,7 @@ def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) 
         stream.remove_all_messages()
         stream.store.pass_over(stream.store.last_seq + 1)  # Move a new stream's first sequence from 0 to 1.
     else:
-        for message in find_unneeded_messages(stream, interested):
-            stream.remove(message.seq)
+        yield from _remove_unneeded_messages(stream, interested, unwanted=True)
 
 
 def is_change_to_interest(before: Retention, after: Retention) -> bool:
@@ -94,12 +108,13 @@ def is_change_to_interest(before: Retention, after: Retention) -> bool:
     return before is Retention.LIMITS and after is Retention.INTEREST
 
 
-def apply_policy_change(stream: Stream, before: Retention, interested: Interested, *, has_consumers: bool) -> None:
+def apply_policy_change(
+    stream: Stream, before: Retention, interested: Interested, *, has_consumers: bool
+) -> Steps[None]:
     """Apply a change of retention policy.
 
     When a stream with consumers switches to interest retention, messages that match no consumer's filter are kept until
     a consumer is deleted.
     """
     if is_change_to_interest(before, stream.config.retention):
-        for message in find_unneeded_messages(stream, interested, unwanted=not has_consumers):
-            stream.remove(message.seq)
+        yield from _remove_unneeded_messages(stream, interested, unwanted=not has_consumers)

@@ -23,8 +23,10 @@ from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.storage.disk import Unreadable
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.message_index import ROWS
+from refjs.core.stream.paging import encode_subjects
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import finish
 from refjs.core.types.units import Seq
 
 _PAGES_MAX: Final = 256
@@ -200,4 +202,4 @@ class SnapshotBuilder:
         store.pass_over(last_seq + 1)
         store.first_seq, store.last_ts = first_seq, last_ts if is_stamped else None
         before, after = reader.read_blob_list()
-        return lambda: checkpoint_with_index(store, (before, after))
+        return lambda: checkpoint_with_index(store, (before, after), finish(encode_subjects(store)))

@@ -25,7 +25,7 @@ from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.segment_replay import SegmentReplay, set_entry_location
 from refjs.core.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.headroom import as_headroom_disk
@@ -115,6 +115,7 @@ class StreamLog(Log[GroupEntry]):
         self._durable = self._syncing = 0
         """The newest segment whose checkpoint is known to be durable. ``_syncing`` follows after the current fsync."""
         self._ended = False
+        self._is_paused = False
         self._sparse = 0
         """The number of the segment that is being compacted, or 0 if there is none."""
         self._emptied_to: Seq = 0
@@ -273,12 +274,32 @@ class StreamLog(Log[GroupEntry]):
     def erase(self, message: StoredMessage) -> None:
         self._erased.append(message)
 
+    def has_unerased_messages(self) -> bool:
+        return len(self._erased) > 0
+
+    def erasure_takes_checkpoint(self, message: StoredMessage) -> bool:
+        return abs(message.location) >> SEGMENT_SHIFT == self._segments.number or self._may_replay_read_bodies()
+
+    def _may_replay_read_bodies(self) -> bool:
+        stream = self.replica.stream
+        return stream.can_read_or_rewrite_bodies() or stream.config is not self._checkpoint_config
+
+    def set_paused(self, *, is_paused: bool) -> None:
+        self._is_paused = is_paused
+        if not is_paused and not self._is_touched:
+            self._is_touched = True
+            self.touched.append(self)
+
     # -- writing and compaction ----------------------------------------------------------------------------------
 
     def flush(self) -> bool:
         """Write the proposed entries, and return whether an fsync is needed before old segments can be deleted."""
         self._is_touched = self.has_promised = self.has_changed_messages = False
         if self._ended:
+            return False
+        was_paused = self._is_paused  # A checkpoint that becomes due below can pause the log.
+        if was_paused:
+            self.write()
             return False
         self._append_last_seq_if_needed()
         if self._headroom.is_low or self._reclaimer is not None:
@@ -305,7 +326,7 @@ class StreamLog(Log[GroupEntry]):
             self.body_store.compress_next_part()
         # This cheap test is usually false, which avoids a call to ``_plan_reclaim_if_wasteful``.
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
-        if not (may_waste and self._plan_reclaim_if_wasteful()):
+        if self._is_paused or not (may_waste and self._plan_reclaim_if_wasteful()):
             return is_due or is_compressing
         self._run_space_reclaim_step()
         return True
@@ -385,8 +406,11 @@ class StreamLog(Log[GroupEntry]):
             self.touched.append(self)
 
     def is_checkpointed(self) -> bool:
-        """Return whether a restart would replay no entry, even if the newest checkpoint were damaged."""
-        return self._ended or self._segments.next_index in (self._fallback_index, 1)
+        """Return whether a restart would replay no entry, even if the newest checkpoint were damaged.
+
+        A paused log can write no checkpoint, so it counts as having one.
+        """
+        return self._ended or self._is_paused or self._segments.next_index in (self._fallback_index, 1)
 
     def needs_checkpoint(self) -> bool:
         return not self.is_checkpointed() and self._checkpoint_size <= TIMED_CHECKPOINT_MAX
@@ -399,12 +423,14 @@ class StreamLog(Log[GroupEntry]):
         self.schedule_maintenance()
 
     def _write_pages_before_checkpoint(self) -> bool:
-        """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
+        """Write some changed index pages or encode the state, and return whether to postpone the checkpoint."""
+        if self.replica.encoded is not None:
+            return False
         if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
             self._postponed += 1
             return True
         self._postponed = 0
-        return False
+        return self.encode_checkpoint is not None and not self.encode_checkpoint()
 
     def _release_segments_after_purge(self, segment: int) -> None:
         """Release ``segment`` and all earlier segment files after a purge has emptied the stream (STR-PRG-011)."""
@@ -426,9 +452,7 @@ class StreamLog(Log[GroupEntry]):
             is_simple = mark_for_erasure(self.body_store, message) and is_simple
         # A restart replays the newest segment, and in some streams that replay reads older messages.
         is_replayed = any(number == self._segments.number for number, _, _ in usage.stray_record_ranges())
-        needs_checkpoint = (
-            is_replayed or stream.can_read_or_rewrite_bodies() or stream.config is not self._checkpoint_config
-        )
+        needs_checkpoint = is_replayed or self._may_replay_read_bodies()
         if needs_checkpoint or not is_simple:
             usage.is_erasing = True
             if not self._headroom.is_low:
@@ -442,6 +466,7 @@ class StreamLog(Log[GroupEntry]):
 
     def checkpoint(self) -> None:
         """Start a new segment that begins with a checkpoint of the current state."""
+        assert not self._is_paused, "a checkpoint needs the state after the last entry"
         segments, stream = self._segments, self.replica.stream
         if not self._sparse and not self._states_due:
             self._sparse, self._emptied_to = segments.usage.next_segment_to_compact(), 0

@@ -8,6 +8,7 @@ entries through Raft (``cluster.group.GroupLog``). The state machine does not de
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar, final
 
 from refjs.core.storage.cipher import Cipher
@@ -45,6 +46,8 @@ class Log(ABC, Generic[E]):
     """Whether ``record_last_seq_change`` must be called for each entry."""
     took_format_5: bool = False
     """Whether the latest ``take_committed`` returned entries that were logged in store format 5 or earlier."""
+    encode_checkpoint: Callable[[], bool] | None = None
+    """Asks the state machine to prepare a checkpoint. It returns False if it has paused the log to do so."""
     read_error: str = ""
     """The failed read because of which the log is closed, or an empty string. Opening the log again can succeed."""
     hidden: bool = False
@@ -79,6 +82,21 @@ class Log(ABC, Generic[E]):
 
     def erase(self, message: StoredMessage) -> None:
         """Overwrite a removed message on disk before any response is sent (STR-MDEL-001)."""
+
+    def has_unerased_messages(self) -> bool:
+        """Return whether a message that was passed to ``erase`` is still to be overwritten in this turn."""
+        return False
+
+    def erasure_takes_checkpoint(self, message: StoredMessage) -> bool:
+        """Return whether ``erase`` would probably write a checkpoint for ``message``."""
+        return False
+
+    def set_paused(self, *, is_paused: bool) -> None:
+        """Stop or continue the log's own use of the state machine, which may be in the middle of an entry."""
+
+    def request_processing(self) -> bool:
+        """Ask the log to call the state machine in this turn. Return False if this kind of log never does."""
+        return False
 
     def record_last_seq_change(self, index: int, before: int, after: int) -> None:
         """Record that the entry ``index`` has changed the stream's last sequence from ``before`` to ``after``."""

@@ -13,6 +13,7 @@ from typing import Final, final
 
 from refjs.core.storage.codec import Reader, Writer, digest
 from refjs.core.stream.encoded_ids import EncodedIds, KnownIds
+from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
 
 _NEVER: Final[tuple[Nanos, Seq]] = (0, 0)
@@ -49,9 +50,13 @@ class DuplicateWindow:
             timestamp, seq = max((timestamp, seq), self._known.get(hash_msg_id(msg_id), _NEVER))
         return seq if now - timestamp < self.window else 0
 
-    def replace_id_with_hash(self, seq: Seq) -> bytes:
+    def replace_id_with_hash(self, seq: Seq) -> Steps[bytes]:
         """Replace the ID of the message at ``seq`` with its hash. Return the ID, or empty bytes if it is not known."""
-        msg_id = next((each for each, known in self._known.items() if known[1] == seq), b"")
+        msg_id = b""
+        for chunk in split_into_chunks(self._known.items()):
+            if msg_id := next((each for each, known in chunk if known[1] == seq), b""):
+                break
+            yield 1
         if not msg_id or is_hashed_msg_id(msg_id):
             return b""
         hashed = hash_msg_id(msg_id)
@@ -88,6 +93,21 @@ class DuplicateWindow:
             del self._known[self.ages.popleft()]
         self._oldest = self._known[self.ages[0]][0] if self.ages else 0
 
+    def has_many_expired(self, now: Nanos) -> bool:
+        """Return whether ``forget`` would drop more than ``CHUNK`` IDs."""
+        if self._is_ordered and now - self._oldest < self.window:
+            return False
+        return len(self.ages) > CHUNK and now - self._known[self.ages[CHUNK]][0] >= self.window
+
+    def forget_in_steps(self, now: Nanos) -> Steps[None]:
+        """Do what ``forget`` does."""
+        self._sort_by_timestamp()
+        while self.has_many_expired(now):
+            for _ in range(CHUNK):
+                del self._known[self.ages.popleft()]
+            yield 2
+        self.forget(now)
+
     def _sort_by_timestamp(self) -> None:
         """Sort the message IDs by timestamp.
 
@@ -102,11 +122,11 @@ class DuplicateWindow:
     def _msg_id_timestamp(self, msg_id: bytes) -> Nanos:
         return self._known[msg_id][0]
 
-    def write(self, writer: Writer) -> None:
+    def write(self, writer: Writer) -> Steps[None]:
         """Append the window's canonical encoding."""
         writer.i64(self.window)
         writer.u64(len(self.ages))
-        self._encoded.encode_into(writer, self.ages, self._known)
+        yield from self._encoded.encode_into(writer, self.ages, self._known)
 
     @classmethod
     def read(cls, reader: Reader) -> DuplicateWindow:

@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final, TypeAlias, final
 
 from refjs.core.storage.codec import Writer, encode_varint, zigzag_encode
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq
 
 KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
@@ -70,7 +71,7 @@ class EncodedIds:
         """
         self._blocks.clear()
 
-    def encode_into(self, writer: Writer, queue: deque[bytes], known: KnownIds) -> None:
+    def encode_into(self, writer: Writer, queue: deque[bytes], known: KnownIds) -> Steps[None]:
         """Append the timestamp, ID and sequence for each ID in ``queue``."""
         blocks = self._blocks
         while blocks and blocks[0].has_expired(known):
@@ -82,5 +83,7 @@ class EncodedIds:
         new = islice(queue, sum([block.count for block in blocks]), None)
         while msg_ids := list(islice(new, _BLOCK)):
             blocks.append(_Block(msg_ids, known))
+            yield len(msg_ids) // 2
         for block in blocks:
             writer.write_raw_bytes(block.data)
+            yield 1

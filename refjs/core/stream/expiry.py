@@ -6,14 +6,15 @@ Messages reach ``max_age`` in sequence order, so a single cursor is enough to fi
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from heapq import heappop, heappush
 from typing import Final, final
 
 from refjs.core.storage.codec import I64_MAX, Reader, Writer
+from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import Steps, sort_in_steps
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.core.wire.headers import get
@@ -62,13 +63,15 @@ class Expiry:
         elif ttl > 0:
             heappush(self._own, (min(message.ts + ttl, I64_MAX), message.seq))
 
-    def enable_message_ttls(self) -> None:
+    def enable_message_ttls(self) -> Steps[None]:
         """Enable per-message TTLs, including the TTLs of messages that are already stored (STR-TTL-007)."""
         if not self.honours_ttl:
             self.honours_ttl = True
-            for message in self._store.messages():
-                if message.header_size and message.find_loss() is None:  # A damaged message has no readable TTL.
-                    self.add(message)
+            for messages in walk_messages(self._store):
+                for message in messages:
+                    if message.header_size and message.find_loss() is None:  # A damaged message has no readable TTL.
+                        self.add(message)
+                yield len(messages)
 
     def forget(self, seq: Seq) -> None:
         """Record that the message at ``seq`` was removed."""
@@ -78,38 +81,41 @@ class Expiry:
         """Record that all messages were removed."""
         self._own, self._forever = [], {}
 
-    def write(self, writer: Writer) -> None:
+    def drop_removed_ttls(self) -> Steps[None]:
+        """Forget the earliest TTLs whose messages are gone, which ``next_deadline`` would otherwise do at once."""
+        while self._own and self._own[0][1] not in self._store:
+            heappop(self._own)
+            yield 1
+
+    def write(self, writer: Writer) -> Steps[None]:
         """Append the per-message expiry times, so that a restart does not have to read the message headers again."""
-        own = [(when, seq) for when, seq in sorted(self._own) if seq in self._store]
-        writer.u64(len(own))
-        for when, seq in own:
-            writer.i64(when)
+        heap, own, count = self._own.copy(), Writer(), 0
+        while heap:
+            when, seq = heappop(heap)
+            if seq in self._store:
+                own.i64(when)
+                own.u64(seq)
+                count += 1
+            yield 1
+        writer.u64(count)
+        writer.write_raw_bytes(own.to_bytes())
+        writer.u64(len(self._forever))
+        for seq in (yield from sort_in_steps(list(self._forever))):
             writer.u64(seq)
-        writer.u64s(sorted(self._forever))
+            yield 1
 
     def read(self, reader: Reader) -> None:
         """Load the expiry times that ``write`` encoded."""
         self._own = [(reader.i64(), reader.u64()) for _ in range(reader.count())]
         self._forever = dict.fromkeys(reader.u64s())
 
-    def iterate_by_ttl_then_age(self, now: Nanos, max_age: Nanos) -> Iterator[StoredMessage]:
-        """Yield each result of ``next_too_old``."""
-        while (message := self.next_too_old(now, max_age)) is not None:
-            yield message
-
-    def iterate_by_age_then_ttl(self, now: Nanos, max_age: Nanos) -> Iterator[StoredMessage]:
-        """Yield the messages that exceed ``max_age`` and then those past their TTL, each by sequence (STR-SDM-006).
-
-        The caller must remove each message from the store before it continues, and must exhaust the iterator.
-        """
-        while (message := self._find_oldest_past_max_age(now, max_age)) is not None:
-            yield message
+    def take_due_ttls(self, now: Nanos) -> Steps[list[Seq]]:
+        """Forget the TTLs that have ended at ``now``, and return their sequences in ascending order."""
         due: list[Seq] = []
         while self._own and self._own[0][0] <= now:
             due.append(heappop(self._own)[1])
-        for seq in sorted(due):
-            if (message := self._store.get(seq)) is not None:
-                yield message
+            yield 1
+        return (yield from sort_in_steps(due))
 
     def next_too_old(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
         """Return a message that has expired at ``now``, or None. The earliest TTL comes first, and ``max_age`` last.
@@ -121,9 +127,10 @@ class Expiry:
             message = self._store.get(seq)
             if message is not None:
                 return message
-        return self._find_oldest_past_max_age(now, max_age)
+        return self.find_oldest_past_max_age(now, max_age)
 
-    def _find_oldest_past_max_age(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
+    def find_oldest_past_max_age(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
+        """Return the oldest message that exceeds ``max_age`` at ``now``, or None."""
         first = self._oldest_expirable_message() if max_age else None
         return first if first is not None and now - first.ts >= max_age else None
 

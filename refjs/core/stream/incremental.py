@@ -1,39 +1,19 @@
-"""Incremental work on a message store: scanning many messages in short steps.
-
-A server handles one event at a time, so a scan of a million messages would block every client. Long scans are split
-into steps, and other events run between the steps (docs/decisions/0030). Messages can be added or removed between the
-steps of a scan. The message store notifies each scan in progress of every removed message, so that the result of the
-scan stays exact (see ``stream.incremental_state``).
-
-- ``count_next_pages`` counts the messages that match a consumer's filters.
-- ``MissingSeqs`` lists the deleted sequences for a STREAM.INFO response.
-- ``end_seq_for_count`` chooses the range for one step of a large removal.
-
-The progress of a scan is not part of the stream's replicated state, and no JetStream rule depends on it.
-``jetstream.streams.incremental`` schedules the steps of a scan on a leader, and ``replica.incremental`` handles the
-steps on a follower.
-"""
+"""Walks through a message store, in pieces of a bounded size. The store may change between the pieces."""
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, final
 
 from refjs.core.storage.body_store import UnreadableMessage
-from refjs.core.stream.incremental_state import Removals, Tally
+from refjs.core.stream.incremental_state import Removals
 from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
+from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import CHUNK
 from refjs.core.types.units import Seq, Subject
 
-_TALLIES_MAX: Final = 8
-"""The maximum number of incremental message counts that a store keeps.
-
-The limit is needed because a count that was prepared for a new consumer is never collected if the consumer is not
-created.
-"""
-_COUNTED_PAGES: Final = 8
-"""The number of index pages that one step of an incremental message count reads."""
 _MISSING_MAX: Final = 1_000_000
 
 
@@ -50,39 +30,14 @@ def end_seq_for_count(store: MessageStore, start: Seq, count: int) -> Seq:
     return store.last_seq + 1 if message is None else message.seq + 1
 
 
-# -- counting ---------------------------------------------------------------------------------------------------
-
-
-def count_next_pages(store: MessageStore, tally: Tally) -> bool:
-    """Count the matching messages in the next few index pages, and return whether more pages remain."""
-    first, pages = store.first_at_or_after(tally.next), store.pages
-    start = tally.end if first is None else min(first.seq, tally.end)
-    end = min((start // ROWS + _COUNTED_PAGES) * ROWS, tally.end)
-    if pages is not None and start < pages.end:
-        end = min(end, pages.end)
-        tally.count += pages.count_subject_msgs_between(start, end, tally.numbers)
-    else:
-        subjects = [each.subject for each in map(store.cached.get, range(start, end)) if each is not None]
-        tally.count += sum(map(tally.subjects.__contains__, subjects))
-    tally.next = end
-    return end < tally.end
-
-
-def register_message_count(store: MessageStore, tally: Tally) -> None:
-    """Register an incremental message count with the store, so that removed messages are subtracted from it.
-
-    The store keeps the count up to date until ``take_prepared_count`` collects the count.
-    """
-    store.tallies = [*store.tallies[1 - _TALLIES_MAX :], tally]
-
-
-def take_prepared_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally | None:
-    """Remove and return the prepared count of the messages from ``seq`` that match ``patterns``, or None."""
-    for tally in store.tallies:
-        if tally.seq == seq and tally.patterns == patterns:
-            store.tallies = [other for other in store.tallies if other is not tally]
-            return tally
-    return None
+def walk_messages(
+    store: MessageStore, start: Seq = 0, end: Seq = 0, is_wanted: Callable[[Subject], bool] = lambda _subject: True
+) -> Iterator[list[StoredMessage]]:
+    """Yield the wanted ones of each ``CHUNK`` messages in ``[start, end)``. An ``end`` of 0 includes the last one."""
+    end = end or store.last_seq + 1
+    while (first := store.first_at_or_after(start)) is not None and first.seq < end:
+        start = min(end_seq_for_count(store, first.seq, CHUNK), end)
+        yield store.messages_between(first.seq, start, is_wanted)
 
 
 # -- listing deleted sequences ----------------------------------------------------------------------------------

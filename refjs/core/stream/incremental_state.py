@@ -1,8 +1,4 @@
-"""The state that a message store keeps for each incremental scan or count in progress.
-
-The message store updates the state of every scan in progress when it removes a message. ``stream.incremental`` explains
-the design and performs the scans.
-"""
+"""The state of a message store's work that goes on while the store changes: listing deletions and freeing memory."""
 
 from __future__ import annotations
 
@@ -12,39 +8,13 @@ from typing import Final, Generic, TypeVar, final
 from refjs.core.stream.message_index import ROWS
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.units import Seq, Subject
+from refjs.core.types.units import Seq
 
 T = TypeVar("T")
 
 _FREED_AT_ONCE: Final = 4096
 _SUBJECT_COST: Final = 4
 """The cost of freeing the memory of one subject, expressed as a number of freed messages."""
-
-
-@final
-class Tally:
-    """An incremental count of the messages in the sequence range ``[seq, end)`` that match ``patterns``.
-
-    ``count`` is the number of matching messages found so far, and ``next`` is the first sequence that has not been
-    examined.
-    """
-
-    __slots__ = ("count", "end", "next", "numbers", "patterns", "seq", "subjects")
-
-    def __init__(self, patterns: list[Subject], seq: Seq, end: Seq, subjects: dict[Subject, int]) -> None:
-        """Start the count at zero. ``subjects`` maps each matching subject to its numeric ID in the message index."""
-        self.patterns = patterns
-        self.seq = seq
-        self.next = seq
-        self.end = end
-        self.count = 0
-        self.subjects = subjects
-        self.numbers = set(subjects.values())
-
-    def subtract_removed_message(self, seq: Seq, subject: Subject) -> None:
-        """Subtract a removed message if it was already counted."""
-        if self.seq <= seq < self.next and subject in self.subjects:
-            self.count -= 1
 
 
 @final

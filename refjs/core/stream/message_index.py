@@ -282,13 +282,6 @@ class MessageIndex:
             return number + 1
         return next((other for other in self._pages if other > number), number + 1 + self.end // ROWS)
 
-    def count_subject_msgs_between(self, start: Seq, end: Seq, chains: set[int]) -> int:
-        """Return the number of indexed messages in ``[start, end)`` whose subject ID is in ``chains``."""
-        count = 0
-        for first, numbers in self.subject_ids_from(start, end):
-            count += sum(map(chains.__contains__, numbers[: end - first]))
-        return count
-
     def count_all_from(self, seq: Seq) -> int:
         """Return the number of indexed messages at or after ``seq``, reading at most one index page from disk."""
         first = seq // ROWS
@@ -300,17 +293,9 @@ class MessageIndex:
             else count + len(list(filter(None, _extract_subject_ids(self._load_rows(first, page), seq % ROWS))))
         )
 
-    def subject_ids_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
-        """Yield the numeric subject IDs of the messages at or after ``seq``, one index page at a time.
-
-        Each yielded pair holds a starting sequence and a list with one subject ID per sequence, up to the end of the
-        index page. A subject ID of 0 means that no message is stored at that sequence. Index pages that start at or
-        after the sequence ``end`` are omitted, unless ``end`` is 0.
-        """
-        end = end or self.end
-        for number in [each for each in self._pages if (each + 1) * ROWS > seq and each * ROWS < end]:
-            first = max(seq, number * ROWS)
-            yield first, _extract_subject_ids(self._load_rows(number, self._pages[number]), first % ROWS)
+    def subject_ids_in_page(self, seq: Seq) -> list[int]:
+        """Return the subject ID of each sequence from ``seq``, which must have a row, to the end of its page."""
+        return _extract_subject_ids(self._load_rows(seq // ROWS, self._pages[seq // ROWS]), seq % ROWS)
 
     def seqs_in_page(self, number: int) -> list[Seq]:
         """Return the sequences of the messages in the index page ``number``.
@@ -331,10 +316,13 @@ class MessageIndex:
 
     def subject_ids_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
         """Yield the sequence and the numeric subject ID of each indexed message in ``[start, end)``."""
-        for first, numbers in self.subject_ids_from(start, end):
-            for seq, chain in enumerate(numbers[: end - first], first):
+        while 0 < (first := self.next_seq_from(start)) < end:
+            for seq, chain in enumerate(self.subject_ids_in_page(first)[: end - first], first):
                 if chain:
                     yield seq, chain
+            start = (first // ROWS + 1) * ROWS
+            if start >= end:
+                return
 
     def locations(self) -> list[tuple[int, int]]:
         """Return the location and size of every message body and index page in the body store."""

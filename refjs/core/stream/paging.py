@@ -17,6 +17,7 @@ from refjs.core.stream.index_rebuild import body_label, rebuild_lost_pages
 from refjs.core.stream.message_index import VERSION
 from refjs.core.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
 from refjs.core.types.units import Subject
 
 _KEPT: Final = 3072
@@ -104,8 +105,8 @@ def save_and_estimate_index_size(store: MessageStore) -> int:
     return subjects + (0 if store.pages is None else store.pages.measure())
 
 
-def save_all_and_write_index(store: MessageStore, writer: Writer) -> None:
-    """Spill every message to disk, and append the index from which ``read_index`` restores the store."""
+def save_all_and_write_index(store: MessageStore, writer: Writer, subjects: bytes) -> None:
+    """Spill every message to disk, and append the index for ``read_index``, with the result of ``encode_subjects``."""
     spill_to_disk(store)
     pages = store.pages
     assert pages is not None, "only a store with a body store has an index"
@@ -117,15 +118,30 @@ def save_all_and_write_index(store: MessageStore, writer: Writer) -> None:
     writer.i64(store.last_ts or 0)
     writer.u64(store.bytes)
     pages.write(writer)
-    # Encode the subject data field by field, which is faster than subject by subject if there are a million subjects.
-    chains = [chain for chain in store.chains if chain is not None]
-    writer.u64(len(chains))
-    writer.column([len(chain.subject) for chain in chains])
-    writer.blob(b"".join([chain.subject for chain in chains]))
-    writer.column([chain.number for chain in chains])
-    writer.column([chain.count for chain in chains])
-    writer.column([chain.oldest_seq for chain in chains])
-    writer.column([chain.newest_seq for chain in chains])
+    writer.write_raw_bytes(subjects)
+
+
+def encode_subjects(store: MessageStore) -> Steps[bytes]:
+    """Return the end of the index, which describes the subjects. It goes field by field, because that is faster."""
+    names: list[bytes] = []
+    columns: list[list[int]] = [[], [], [], [], []]
+    for chunk in split_into_chunks(store.chains):
+        chains = [chain for chain in chunk if chain is not None]
+        names.append(b"".join([chain.subject for chain in chains]))
+        columns[0] += [len(chain.subject) for chain in chains]
+        columns[1] += [chain.number for chain in chains]
+        columns[2] += [chain.count for chain in chains]
+        columns[3] += [chain.oldest_seq for chain in chains]
+        columns[4] += [chain.newest_seq for chain in chains]
+        yield 2
+    writer = Writer()
+    writer.u64(len(columns[0]))
+    for column in columns:
+        writer.column(column)
+        if column is columns[0]:
+            writer.blob(b"".join(names))
+        yield len(column) // CHUNK
+    return writer.to_bytes()
 
 
 def read_index(store: MessageStore, reader: Reader, *, version: int = VERSION, derives: bool = False) -> None:

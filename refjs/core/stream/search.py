@@ -1,79 +1,115 @@
-"""Finding and counting the messages of a stream by subject, time or sequence (STR-MGET, STR-DIR)."""
+"""Finding and counting the messages of a stream by subject, time or sequence (STR-MGET, STR-DIR).
+
+A search that can visit many subjects or messages runs in steps (``types.steps``).
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
-from refjs.core.stream.incremental import register_message_count, take_prepared_count
-from refjs.core.stream.incremental_state import Tally
+from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore, SubjectChain
-from refjs.core.subject.grammar import ANY_REST, has_no_empty_tokens, has_wildcards, matches, matches_tokens, tokens
+from refjs.core.subject.grammar import has_no_empty_tokens, has_wildcards, matches, matches_tokens, tokens
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
 _NEAR: Final = 32
 """The number of messages that a search checks one by one before it switches to a bulk scan."""
-_MANY: Final = 1 << 15
-"""The largest number of messages that the server counts at once instead of in several steps."""
+_FEW_CHUNKS: Final = 4
+"""The work that a search spends on the subject index before it scans the messages instead."""
+PAGE_WORK: Final = 128
+"""The units of work that one call of ``search_next_page`` can take."""
 
 
-def next_matching_message(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
-    """Return the first message at or after ``seq`` that matches one of ``patterns``.
+def search_next_page(store: MessageStore, patterns: list[Subject], seq: Seq) -> tuple[StoredMessage | None, Seq]:
+    """Look for the first message at or after ``seq`` that matches one of ``patterns``, in about one index page.
 
-    An empty list of patterns matches every subject.
+    Without a message, the result has the sequence at which to continue, which is beyond the last one if there is no
+    match. An empty list of patterns matches every subject.
     """
+    end = store.last_seq + 1
     if not patterns:
-        return store.first_at_or_after(seq)
+        return store.first_at_or_after(seq), end
     if len(patterns) == 1 and not has_wildcards(patterns[0]):
-        return _find_next_on_subject(store, patterns[0], seq)
+        return _search_on_subject(store, patterns[0], seq)
     beginning = literal_prefix(patterns[0]) if len(patterns) == 1 else b""
 
     def is_wanted(subject: Subject) -> bool:
         return subject.startswith(beginning) and any(matches(pattern, subject) for pattern in patterns)
 
     if seq > store.first_seq:
-        return _find_next_matching(store, is_wanted, seq)
-    # Try the stream's first message before searching up to a million subjects, because the first message usually
-    # matches.
+        return search_messages(store, is_wanted, seq)
     first = store.first()
     if first is None or is_wanted(first.subject):
-        return first
-    oldest = min([chain.oldest_seq for chain in _find_matching_chains(store, patterns)], default=0)
-    return store.get(oldest) if oldest else None
+        return first, end
+    chunks = [chunk for pattern in patterns for chunk in islice(store.subjects.scan(pattern), _FEW_CHUNKS + 1)]
+    if len(chunks) > _FEW_CHUNKS:
+        return search_messages(store, is_wanted, seq)
+    chains = store.subjects.values
+    oldest = min([chains[each].oldest_seq for chunk in chunks for each in chunk if is_wanted(each)], default=0)
+    return store.get(oldest) if oldest else None, end
 
 
-def next_message_for_get(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
+def find_next_message(store: MessageStore, patterns: list[Subject], seq: Seq) -> Steps[StoredMessage | None]:
+    """Return the first message at or after ``seq`` that matches one of ``patterns``, or of all if there is none."""
+    while True:
+        message, seq = search_next_page(store, patterns, seq)
+        if message is not None or seq > store.last_seq:
+            return message
+        yield PAGE_WORK
+
+
+def find_next_for_get(store: MessageStore, patterns: list[Subject], seq: Seq) -> Steps[StoredMessage | None]:
     """Return the first message at or after ``seq`` that matches the patterns of a get request.
 
     Unlike the filter of a consumer, the pattern of a get request matches a subject with an empty token (STR-TRF-006).
     """
-    if store.subjects.odd and any(has_wildcards(each) for each in patterns):
-        return _find_next_matching(
-            store, lambda subject: any(matches_tokens(each, tokens(subject)) for each in patterns), seq
-        )
-    return next_matching_message(store, patterns, seq)
+    if not (store.subjects.odd and any(has_wildcards(each) for each in patterns)):
+        return (yield from find_next_message(store, patterns, seq))
+
+    def is_wanted(subject: Subject) -> bool:
+        return any(matches_tokens(each, tokens(subject)) for each in patterns)
+
+    while True:
+        message, seq = search_messages(store, is_wanted, seq)
+        if message is not None or seq > store.last_seq:
+            return message
+        yield PAGE_WORK
 
 
-def count_messages_for_get(store: MessageStore, patterns: list[Subject], seq: Seq) -> int:
-    """Return the number of messages that ``next_message_for_get`` finds at or after ``seq``."""
-    if store.subjects.odd and patterns:
-        chains = {subject: chain for each in patterns for subject, chain in store.subjects.items_matching(each)}
-        return store.count_messages_from(seq, list(chains.values()))
-    return count_matching_from(store, patterns, seq)
-
-
-def _find_next_matching(store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq) -> StoredMessage | None:
-    """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``.
-
-    The next few messages are checked one by one before a bulk scan, because a matching message is usually nearby.
-    """
-    message = store.first_at_or_after(seq)
+def search_messages(
+    store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq
+) -> tuple[StoredMessage | None, Seq]:
+    """Check the next few messages one by one, because a match is usually nearby, and then the rest of a page."""
+    message, end = store.first_at_or_after(seq), store.last_seq + 1
     for _ in range(_NEAR):
         if message is None or is_wanted(message.subject):
-            return message
+            return message, end
         message = store.first_at_or_after(message.seq + 1)
-    return None if message is None else store.next_matching_message(message.seq, is_wanted)
+    if message is None:
+        return None, end
+    numbers = store.list_subject_ids(message.seq)
+    for number in dict.fromkeys(numbers):
+        chain = store.chains[number]
+        if chain is not None and is_wanted(chain.subject):
+            return store.get(message.seq + numbers.index(number)), end
+    return None, message.seq + len(numbers)
+
+
+def _search_on_subject(store: MessageStore, subject: Subject, seq: Seq) -> tuple[StoredMessage | None, Seq]:
+    chain, end = store.subjects.get(subject), store.last_seq + 1
+    if chain is None or chain.newest_seq < seq:
+        return None, end
+    if chain.oldest_seq >= seq:
+        return chain.oldest, end
+    before = store.get(seq - 1)
+    # A consumer that reads in order usually asks for the message that follows one on the same subject.
+    if before is not None and before.subject == subject:
+        return store.next_on_subject(before), end
+    return search_messages(store, lambda each: each == subject, seq)
 
 
 def literal_prefix(pattern: Subject) -> bytes:
@@ -82,61 +118,78 @@ def literal_prefix(pattern: Subject) -> bytes:
     return pattern[: min(ends)] if ends else pattern
 
 
-def _find_next_on_subject(store: MessageStore, subject: Subject, seq: Seq) -> StoredMessage | None:
-    chain = store.subjects.get(subject)
-    if chain is None or chain.newest_seq < seq:
-        return None
-    if chain.oldest_seq >= seq:
-        return chain.oldest
-    before = store.get(seq - 1)
-    # A consumer that reads in order usually asks for the message that follows one on the same subject.
-    if before is not None and before.subject == subject:
-        return store.next_on_subject(before)
-    return _find_next_matching(store, lambda each: each == subject, seq)
-
-
-def last_matching_message(store: MessageStore, pattern: Subject) -> StoredMessage | None:
+def find_last_message(store: MessageStore, pattern: Subject) -> Steps[StoredMessage | None]:
     """Return the newest message whose subject matches ``pattern`` (STR-MGET-004)."""
     if pattern == b">":
         return store.get(store.last_seq)
-    literal = store.subjects.get(pattern)
-    if literal is not None and not has_wildcards(pattern):
-        return literal.newest
-    newest = 0
-    for _, chain in store.subjects.items_matching(pattern):
-        newest = max(newest, chain.newest_seq)
+    chains, newest = store.subjects.values, 0
+    for chunk in store.subjects.scan(pattern):
+        newest = max([newest, *[chains[subject].newest_seq for subject in chunk]])
+        yield 1
     return store.get(newest) if newest else None
 
 
-def select(
-    store: MessageStore, seq: Seq, last_of: Subject, next_of: Subject, since: Nanos | None
-) -> StoredMessage | None:
-    """Return the message that a get request selects by subject, by time or by sequence (STR-MGET, STR-DIR)."""
+def last_matching_message(store: MessageStore, pattern: Subject) -> StoredMessage | None:
+    """Return the result of ``find_last_message`` at once, which takes constant time for a literal subject."""
+    if has_wildcards(pattern):
+        return finish(find_last_message(store, pattern))
+    chain = store.subjects.get(pattern)
+    return None if chain is None else chain.newest
+
+
+def select(store: MessageStore, seq: Seq, last_of: Subject, since: Nanos | None) -> StoredMessage | None:
+    """Return the message that a get request selects by its last subject, by time or by sequence (STR-MGET, STR-DIR)."""
     if last_of:
         return last_matching_message(store, last_of)
-    if next_of:
-        return next_message_for_get(store, [next_of], seq if since is None else first_seq_since_time(store, since))
     return store.get(seq) if since is None else store.first_at_or_after(first_seq_since_time(store, since))
 
 
-def last_per_subject(store: MessageStore, patterns: list[Subject]) -> list[Seq]:
-    """Return the sequence of the newest message on each subject that matches one of ``patterns``, in ascending order.
+def select_in_steps(
+    store: MessageStore, seq: Seq, last_of: Subject, next_of: Subject, since: Nanos | None
+) -> Steps[StoredMessage | None]:
+    """Return the message that a get request selects, also if that takes a search."""
+    if last_of:
+        return (yield from find_last_message(store, last_of))
+    if next_of:
+        start = seq if since is None else first_seq_since_time(store, since)
+        return (yield from find_next_for_get(store, [next_of], start))
+    return select(store, seq, b"", since)
+
+
+def list_last_per_subject(store: MessageStore, patterns: list[Subject], start: Seq = 0) -> Steps[list[Seq]]:
+    """Return the sequence of the newest message on each matching subject, in ascending order and from ``start``.
 
     An empty list of patterns matches every subject.
     """
-    return sorted([chain.newest_seq for chain in _find_matching_chains(store, patterns or [b">"])])
+    seqs: list[Seq] = []
+    for chunk in split_into_chunks((yield from list_matching_chains(store, patterns or [b">"]))):
+        seqs += [chain.newest_seq for chain in chunk if chain.newest_seq >= start]
+        yield 1
+    return (yield from sort_in_steps(seqs))
 
 
-def _find_matching_chains(store: MessageStore, patterns: list[Subject]) -> list[SubjectChain]:
-    """Return the per-subject message list of each subject that matches one of ``patterns``, without duplicates.
+def list_matching_chains(
+    store: MessageStore, patterns: list[Subject], *, with_empty_tokens: bool = False
+) -> Steps[list[SubjectChain]]:
+    """Return the message list of each subject that matches one of ``patterns``, without duplicates."""
+    chains, found, seen = store.subjects.values, list[SubjectChain](), set[Subject]()
+    for pattern in patterns:
+        for chunk in store.subjects.scan(pattern):
+            subjects = (
+                chunk if with_empty_tokens or not store.subjects.odd else list(filter(has_no_empty_tokens, chunk))
+            )
+            if len(patterns) > 1:
+                subjects = [each for each in subjects if each not in seen]
+                seen.update(subjects)
+            found += [chains[each] for each in subjects]
+            yield 2
+    return found
 
-    A subject with an empty token matches no pattern.
-    """
-    values = store.subjects.values
-    found = [subject for each in patterns for subject in store.subjects.subjects_matching(each)]
-    if len(patterns) > 1:
-        found = list(dict.fromkeys(found))
-    return [values[subject] for subject in (filter(has_no_empty_tokens, found) if store.subjects.odd else found)]
+
+def list_matching_seqs(store: MessageStore, pattern: Subject, end: Seq) -> Steps[list[Seq]]:
+    """Return the sequences below ``end`` of the messages whose subject matches ``pattern``, in ascending order."""
+    chains = yield from list_matching_chains(store, [pattern], with_empty_tokens=True)
+    return (yield from _list_seqs_of_chains(store, chains, store.first_seq, end))
 
 
 def first_seq_since_time(store: MessageStore, ts: Nanos) -> Seq:
@@ -153,51 +206,61 @@ def first_seq_since_time(store: MessageStore, ts: Nanos) -> Seq:
     return store.last_seq + 1 if first is None else first.seq
 
 
-def count_matching_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_tally: bool = True) -> int:
-    """Return the number of messages at or after ``seq`` that match one of ``patterns``.
+def count_matching(store: MessageStore, patterns: list[Subject], seq: Seq, *, for_get: bool = False) -> Steps[int]:
+    """Return the number of messages at or after ``seq`` that match one of ``patterns``, or of all if there is none.
 
-    An empty list of patterns matches every subject. If ``start_registered_count`` has started counting the same
-    messages in advance, the partial count is reused and then discarded, unless ``use_tally`` is false.
+    With ``for_get``, the messages are those that ``find_next_for_get`` finds.
     """
     if not patterns or any(store.subjects.all_subjects_match(pattern) for pattern in patterns):
         return store.count_messages_from(seq)
-    if ANY_REST not in patterns:
-        tally = take_prepared_count(store, patterns, seq) if use_tally else None
-        chains = _find_matching_chains(store, patterns)
-        return (
-            store.count_messages_from(seq, chains)
-            if tally is None
-            else tally.count + store.count_messages_from(tally.next, chains)
-        )
-    others = [chain for subject, chain in store.subjects.values.items() if not has_no_empty_tokens(subject)]
-    return store.count_messages_from(seq) - store.count_messages_from(seq, others)
+    if seq > store.last_seq:
+        return 0
+    count, parted = 0, list[SubjectChain]()
+    for chunk in split_into_chunks((yield from list_matching_chains(store, patterns, with_empty_tokens=for_get))):
+        count += sum([chain.count for chain in chunk if chain.oldest_seq >= seq])
+        parted += [chain for chain in chunk if chain.oldest_seq < seq <= chain.newest_seq]
+        yield 1
+    numbers, is_dense = yield from _collect_subject_ids(store, parted, store.last_seq + 1 - seq)
+    if not is_dense:
+        return count + len((yield from _follow_chains(store, parted, seq, store.last_seq + 1)))
+    while (message := store.first_at_or_after(seq)) is not None:
+        page = store.list_subject_ids(message.seq)
+        count, seq = count + sum(map(numbers.__contains__, page)), message.seq + len(page)
+        yield 1 + len(page) // CHUNK
+    return count
 
 
-def is_count_expensive(store: MessageStore, patterns: list[Subject], seq: Seq) -> bool:
-    """Return whether ``count_matching_from`` may have to scan a very large number of messages."""
-    if not patterns or ANY_REST in patterns or not store.first_seq < seq < store.last_seq - _MANY:
-        return False
-    return not any(store.subjects.all_subjects_match(pattern) for pattern in patterns)
+def _list_seqs_of_chains(store: MessageStore, chains: list[SubjectChain], start: Seq, end: Seq) -> Steps[list[Seq]]:
+    numbers, is_dense = yield from _collect_subject_ids(store, chains, end - start)
+    if not is_dense:
+        return (yield from sort_in_steps((yield from _follow_chains(store, chains, start, end))))
+    seqs: list[Seq] = []
+    while (message := store.first_at_or_after(start)) is not None and message.seq < end:
+        page = store.list_subject_ids(message.seq)[: end - message.seq]
+        seqs += [seq for seq, number in enumerate(page, message.seq) if number in numbers]
+        start = message.seq + len(page)
+        yield 1 + len(page) // CHUNK
+    return seqs
 
 
-def start_incremental_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Start an incremental count of the messages at or after ``seq`` that match ``patterns``.
-
-    The count is not registered with the message store, so the caller must subtract any messages that are removed.
-    """
-    return Tally(
-        patterns,
-        seq,
-        store.last_seq + 1,
-        {each.subject: each.number for each in _find_matching_chains(store, patterns)},
-    )
+def _collect_subject_ids(store: MessageStore, chains: list[SubjectChain], span: int) -> Steps[tuple[set[int], bool]]:
+    """Return the IDs of ``chains``, and whether a scan of ``span`` sequences is cheaper than following the chains."""
+    numbers, links = set[int](), 0
+    for chunk in split_into_chunks(chains):
+        numbers.update([chain.number for chain in chunk])
+        links += sum([chain.count for chain in chunk])
+        yield 1
+    cost = links * (2 if store.pages is None else ROWS)  # Each link can lead to another page on disk.
+    return numbers, links > 2 * CHUNK and cost > span
 
 
-def start_registered_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Start an incremental message count that the store adjusts whenever a message is removed.
-
-    A later call of ``count_matching_from`` reuses the partial count and examines only the remaining messages.
-    """
-    tally = start_incremental_count(store, patterns, seq)
-    register_message_count(store, tally)
-    return tally
+def _follow_chains(store: MessageStore, chains: list[SubjectChain], start: Seq, end: Seq) -> Steps[list[Seq]]:
+    seqs: list[Seq] = []
+    for chain in chains:
+        message: StoredMessage | None = chain.newest
+        while message is not None and message.seq >= start:
+            if message.seq < end:
+                seqs.append(message.seq)
+            yield 1 if message.seq in store.cached else 8
+            message = store.previous_on_subject(message)
+    return seqs

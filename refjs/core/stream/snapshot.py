@@ -13,6 +13,7 @@ from refjs.core.types.digits import U64_MAX
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.plain import decode_stream_config, encode_config
 from refjs.core.types.profile import Profile
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire.headers import get
 
@@ -93,11 +94,11 @@ def read_truncated_stream(reader: Reader, profile: Profile) -> tuple[Stream, Seq
     return stream, messages[-1].seq + 1 if messages else first_seq
 
 
-def encode_checkpoint_head_tail(stream: Stream) -> tuple[bytes, bytes]:
+def encode_checkpoint_head_tail(stream: Stream) -> Steps[tuple[bytes, bytes]]:
     """Return the two parts of a stream's checkpoint that come before and after the index of its messages."""
     before, after = Writer(), Writer()
-    _write_stream_metadata(before, stream)
-    stream.expiry.write(after)
+    yield from _write_stream_metadata(before, stream)
+    yield from stream.expiry.write(after)
     return before.to_bytes(), after.to_bytes()
 
 
@@ -115,7 +116,7 @@ def copy_to_body_store(stream: Stream, body_store: BodyStore) -> tuple[Stream, l
     Return the copied stream and an error text for each message that could not be read.
     """
     writer = Writer()
-    _write_stream_metadata(writer, stream)
+    finish(_write_stream_metadata(writer, stream))
     copy, lost = _read_head(Reader(writer.to_bytes()), stream.profile, body_store), list[str]()
     old, new = stream.store, copy.store
     new.last_seq = 0
@@ -136,19 +137,19 @@ def copy_to_body_store(stream: Stream, body_store: BodyStore) -> tuple[Stream, l
     return copy, lost
 
 
-def _write_stream_metadata(writer: Writer, stream: Stream) -> None:
+def _write_stream_metadata(writer: Writer, stream: Stream) -> Steps[None]:
     """Append the stream's state, except for its message store."""
     writer.blob(encode_config(stream.config))
     writer.i64(stream.created)
     writer.i64(stream.timestamp)
     writer.blob(stream.last_msg_id)
-    stream.window.write(writer)
+    yield from stream.window.write(writer)
     stream.schedules.write(writer)
 
 
 def _write_snapshot_header(writer: Writer, stream: Stream) -> None:
     """Append the part of the encoding that precedes the messages, including their sequence range and count."""
-    _write_stream_metadata(writer, stream)
+    finish(_write_stream_metadata(writer, stream))
     store = stream.store
     writer.u64(store.first_seq)
     writer.u64(store.last_seq)

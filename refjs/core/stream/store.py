@@ -8,7 +8,7 @@ index ``pages`` has one row for each message on disk (docs/decisions/0020). Whet
 does not affect state hashes, API responses or the results of log entries.
 
 Four modules work on the store's attributes directly: ``stream.paging`` moves messages to disk and saves the index,
-``stream.compaction`` empties sparse segments, ``stream.incremental`` scans the store in steps, and ``stream.runs``
+``stream.compaction`` empties sparse segments, ``stream.incremental`` lists the deleted sequences, and ``stream.runs``
 reads many messages at once.
 """
 
@@ -21,7 +21,7 @@ from typing import Final, final
 from refjs.core.storage.body_store import BodyStore, LostBodyError, UnreadableMessage
 from refjs.core.storage.disk import Unreadable
 from refjs.core.stream.gaps import LONG_GAP, SequenceGaps
-from refjs.core.stream.incremental_state import Discarded, Removals, Tally
+from refjs.core.stream.incremental_state import Discarded, Removals
 from refjs.core.stream.message_index import ROWS, IndexRow, MessageIndex
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.config import StorageKind
@@ -126,8 +126,6 @@ class MessageStore(Home):
 
         # Incremental work: see ``stream.incremental``.
         self.discarded: Discarded[SubjectChain] = Discarded()
-        self.tallies: list[Tally] = []
-        """The incremental message counts that are in progress, or finished but not yet used."""
         self.removals: list[Removals] = []
         """The messages that were removed during each ongoing scan for deleted sequences."""
 
@@ -237,8 +235,6 @@ class MessageStore(Home):
             self._release_body(row.location, row.size)
             self._unlink_from_subject(message.subject, row.older, row.newer)
         self.bytes -= stored_size_for_length(self.storage, message.subject, message.header_size, message.size)
-        for tally in self.tallies:
-            tally.subtract_removed_message(seq, message.subject)
         for removals in self.removals:
             removals.add(seq)
         if seq == self.first_seq and not more:
@@ -287,7 +283,7 @@ class MessageStore(Home):
         If ``next_seq`` is beyond the last sequence, the next message gets the sequence ``next_seq`` (STR-PRG-005).
         """
         self.finish_deleted_seq_scans()
-        count, self.tallies = len(self), []
+        count = len(self)
         if self.pages is not None and self.body_store is not None:
             self.pages.clear()
             self.body_store.mark_all_unused()
@@ -422,32 +418,6 @@ class MessageStore(Home):
             seq = self.gaps.land(seq + 1)
         return None
 
-    def next_matching_message(self, seq: Seq, is_wanted: Callable[[Subject], bool]) -> StoredMessage | None:
-        """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``.
-
-        The result of ``is_wanted`` is cached for each subject during the scan.
-        """
-        if self.pages is not None and seq < self.pages.end:
-            known, wanted = {0}, set[int]()
-            for first, numbers in self.pages.subject_ids_from(seq):
-                new = set(numbers) - known
-                known |= new
-                wanted |= {each for each in new if (chain := self.chains[each]) and is_wanted(chain.subject)}
-                if not wanted.isdisjoint(numbers):
-                    return self.get_existing_message(first + [each in wanted for each in numbers].index(True))
-            seq = self.pages.end
-        answers: dict[Subject, bool] = {}
-        while seq <= self.last_seq:
-            end = min(seq + ROWS, self.last_seq + 1)
-            for message in map(self.cached.get, range(seq, end)):
-                if message is not None:
-                    if message.subject not in answers:
-                        answers[message.subject] = is_wanted(message.subject)
-                    if answers[message.subject]:
-                        return message
-            seq = self.gaps.land(end)
-        return None
-
     def messages_between(self, start: Seq, end: Seq, is_wanted: Callable[[Subject], bool]) -> list[StoredMessage]:
         """Return the messages in ``[start, end)`` whose subject satisfies ``is_wanted``."""
         found: list[StoredMessage] = []
@@ -477,60 +447,23 @@ class MessageStore(Home):
             message = self.first_at_or_after(message.seq + 1)
         return found
 
-    def count_messages_from(self, seq: Seq, chains: list[SubjectChain] | None = None) -> int:
-        """Return the number of messages at or after ``seq``.
+    def count_messages_from(self, seq: Seq) -> int:
+        """Return the number of messages at or after ``seq``."""
+        if seq > self.last_seq:
+            return 0
+        if seq <= self.first_seq:
+            return len(self)
+        if self.num_deleted == 0:
+            return self.last_seq - seq + 1
+        count = 0 if self.pages is None else self.pages.count_all_from(seq)
+        return count + len(self.cached) - bisect_left(list(self.cached), seq)
 
-        If ``chains`` is given, only messages on the subjects in ``chains`` are counted. ``chains`` must not contain
-        duplicates.
-        """
-        if seq > self.last_seq or seq <= self.first_seq:
-            everything = len(self) if chains is None else sum([chain.count for chain in chains])
-            return 0 if seq > self.last_seq else everything
-        if chains is None:
-            if self.num_deleted == 0:
-                return self.last_seq - seq + 1
-            count = 0 if self.pages is None else self.pages.count_all_from(seq)
-            return count + len(self.cached) - bisect_left(list(self.cached), seq)
-        count, parted = 0, list[SubjectChain]()
-        for chain in chains:
-            if chain.oldest_seq >= seq:
-                count += chain.count
-            elif chain.newest_seq >= seq:
-                parted.append(chain)
-        return count + self._count_parted(seq, parted)
-
-    def _count_parted(self, seq: Seq, chains: list[SubjectChain]) -> int:
-        """Count the messages at or after ``seq`` on subjects that have messages on both sides of ``seq``."""
-        pages, cached, count = self.pages, self.cached, 0
-        if pages is not None and pages.count and seq < pages.end and chains:
-            count = pages.count_subject_msgs_between(seq, pages.end, {chain.number for chain in chains})
-            seq = pages.end
-        # Scanning the remaining sequences is cheaper here than following the linked list of each subject.
-        if sum([chain.count for chain in chains]) > 2 * (self.last_seq - seq):
-            subjects = {chain.subject for chain in chains}
-            last = [cached.get(each) for each in range(seq, self.last_seq + 1)]
-            return count + sum([each is not None and each.subject in subjects for each in last])
-        for chain in chains:
-            count += self._count_back(seq, chain)
-        return count
-
-    def _count_back(self, seq: Seq, chain: SubjectChain) -> int:
-        """Count one subject's in-memory messages at or after ``seq``.
-
-        The subject's linked list of messages is traversed from the end that is closer to ``seq``.
-        """
-        count, cached = 0, self.cached
-        if self.pages is None and seq - chain.oldest_seq < chain.newest_seq - seq:
-            message = cached.get(chain.oldest_seq)
-            while message is not None and message.seq < seq:
-                count += 1
-                message = cached.get(message.newer_seq)
-            return chain.count - count
-        message = cached.get(chain.newest_seq)
-        while message is not None and message.seq >= seq:
-            count += 1
-            message = cached.get(message.older_seq)
-        return count
+    def list_subject_ids(self, seq: Seq) -> list[int]:
+        """Return the subject ID, or else 0, of ``seq`` and of the next sequences in its page. ``seq`` must exist."""
+        if self.pages is not None and seq < self.pages.end:
+            return self.pages.subject_ids_in_page(seq)
+        chains, end = self.subjects.values, min((seq // ROWS + 1) * ROWS, self.last_seq + 1)
+        return [0 if each is None else chains[each.subject].number for each in map(self.cached.get, range(seq, end))]
 
     def check_invariants(self) -> None:
         """Assert the invariants of the message store."""

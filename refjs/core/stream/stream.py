@@ -40,19 +40,21 @@ from refjs.core.stream.entries import (
     with_body,
 )
 from refjs.core.stream.expiry import INVALID, NO_TTL, Expiry
-from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
+from refjs.core.stream.incremental import walk_messages
+from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, find_limit_error, is_enforced
 from refjs.core.stream.publish_headers import ABSENT, Conditions, parse_publish_conditions
 from refjs.core.stream.schedules import Schedules
-from refjs.core.stream.search import last_matching_message, literal_prefix
+from refjs.core.stream.search import last_matching_message, list_matching_seqs, literal_prefix
 from refjs.core.stream.sequence_limits import LAST_START, START_TOO_FAR
-from refjs.core.stream.store import MessageStore, stored_size, stored_size_for_length
-from refjs.core.subject.grammar import has_wildcards, matches
+from refjs.core.stream.store import MessageStore
+from refjs.core.subject.grammar import ANY_REST, has_wildcards, matches
 from refjs.core.types.config import Discard, StorageKind, StreamConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER, StreamState
 from refjs.core.types.rules_level import RULES_6, RULES_9, RULES_10, RulesLevel
+from refjs.core.types.steps import Steps, finish, split_into_chunks
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire.headers import build, get, has_header, with_headers, without_headers
@@ -91,6 +93,8 @@ class Stream:
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """The messages that were removed since the last call of ``take_removed_messages``."""
+        self.rollup: Steps[Removed] | None = None
+        """The removals of the latest message's rollup, which the caller must run before it applies another entry."""
 
     # -- publishing ---------------------------------------------------------------------------------------------
 
@@ -245,13 +249,21 @@ class Stream:
 
     def apply(self, entry: StreamEntry) -> Outcome:
         """Apply a committed entry. The outcome depends only on the stream's state and the entry."""
+        return finish(self.apply_in_steps(entry))
+
+    def apply_in_steps(self, entry: StreamEntry) -> Steps[Outcome]:
+        """Do what ``apply`` does."""
         match entry:
-            case Publish():
-                return self.publish(entry, wanted=True)
+            case Publish() | Fire():
+                stored = (
+                    self.publish(entry, wanted=True) if isinstance(entry, Publish) else self.fire(entry, wanted=True)
+                )
+                yield from self.roll_up()
+                return stored
             case Expire():
-                return self._expire_messages(entry)
+                return (yield from self._expire_messages(entry))
             case Purge():
-                return self._purge(entry)
+                return (yield from self._purge(entry))
             case PurgeRange():
                 return self._purge_range(entry)
             case MessageLost():
@@ -261,11 +273,9 @@ class Stream:
             case TrimPerSubject():
                 return self._remove_oldest_over_subject_limit(entry)
             case DeleteMessage():
-                return self._delete_message(entry)
+                return (yield from self._delete_message(entry))
             case Configure():
-                return self._configure(entry)
-            case Fire():
-                return self.fire(entry, wanted=True)
+                return (yield from self._configure(entry))
             case _:
                 assert_never(entry)
 
@@ -274,7 +284,7 @@ class Stream:
 
         Under interest retention, ``wanted`` is false if no consumer is interested in the message. A message that no
         consumer is interested in consumes a sequence number but is not stored. If ``checked`` is true, the message was
-        validated as part of its atomic batch and is not checked again.
+        validated as part of its atomic batch and is not checked again. The caller must call ``roll_up`` afterwards.
         """
         if entry.timestamp > self.timestamp:  # noqa: PLR1730 - ``max`` would cost a call per message
             self.timestamp = entry.timestamp
@@ -305,8 +315,8 @@ class Stream:
         if rollup == b"sub" and (has_wildcards(subject) or self.store.subjects.get(subject) is not None):
             # Older versions remove nothing here, and every version must apply an entry in the same way.
             return Skipped(seq, purge=Purge(subject, seq, 0, timestamp))
-        for message in list(self.store.messages()) if rollup == b"all" else ():
-            self._remove_message(message)
+        if rollup == b"all":
+            self.rollup = self._remove_matching(ANY_REST, seq)
         return Skipped(seq, empties=rollup == b"all")
 
     def _keep(self, entry: Publish, conditions: Conditions | None) -> Stored:
@@ -321,16 +331,18 @@ class Stream:
         return Stored(message, rollup, previous)
 
     def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
-        """Remove the older messages that exceed the stream's limits or are rolled up after ``message`` is stored."""
+        """Remove the older messages that exceed the limits after ``message`` is stored, and prepare its rollup."""
         if message.header_size:
             self.expiry.add(message)
         if self.config.allow_msg_schedules:
             self.schedules.add(message, self.store)
         if self.config.max_msgs_per_subject > 0:
             self._enforce_subject_limit(message.subject)
-        self._enforce_stream_limits()
+        while self._is_over_stream_limits():
+            self._remove_oldest_message()
         if rollup:
-            self._roll_up(message, rollup)
+            # If the rollup's subject has wildcards, it replaces the messages on all matching subjects.
+            self.rollup = self._remove_matching(message.subject if rollup == b"sub" else ANY_REST, message.seq)
 
     def last_message_on_subject(self, subject: Subject) -> StoredMessage | None:
         """Return the last message on ``subject``, or None."""
@@ -344,8 +356,9 @@ class Stream:
 
     def _remove_schedule(self, subject: Subject) -> None:
         """Remove the schedule on ``subject``. Do nothing if ``subject`` is empty (STR-SCH-006, STR-SCH-008)."""
-        for message in self._matching(subject) if subject else ():
-            self._remove_message(message)
+        if subject:
+            finish(self.roll_up())
+            finish(self._remove_matching(subject, self.store.last_seq + 1))
 
     def fire(self, entry: Fire, *, wanted: bool, reformats: bool = False) -> PublishOutcome | Removed:
         """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
@@ -415,25 +428,27 @@ class Stream:
         if self.last_msg_id:
             self.window.remember(self.last_msg_id, seq, timestamp)
 
-    def _roll_up(self, message: StoredMessage, scope: bytes) -> None:
-        """Remove the messages that the rollup ``message`` replaces.
+    def roll_up(self) -> Steps[None]:
+        """Remove the messages that the latest message replaces, if it is a rollup."""
+        rollup, self.rollup = self.rollup, None
+        if rollup is not None:
+            yield from rollup
 
-        If the subject of a rollup message contains wildcards, the rollup removes the messages on all matching subjects.
-        """
-        if scope == b"sub" and has_wildcards(message.subject):
-            for matched in self._matching(message.subject):
-                if matched is not message:
-                    self._remove_message(matched)
-            return
-        older = self.store.previous_on_subject(message) if scope == b"sub" else self.store.first()
-        while older is not None and older is not message:
-            following = (
-                self.store.previous_on_subject(older)
-                if scope == b"sub"
-                else self.store.first_at_or_after(older.seq + 1)
-            )
-            self._remove_message(older)
-            older = following
+    def _remove_matching(self, pattern: Subject, end: Seq, keep: int = 0) -> Steps[Removed]:
+        """Remove the messages below ``end`` whose subject matches ``pattern``, except for the newest ``keep``."""
+        store, before = self.store, len(self.store)
+        if pattern == ANY_REST:
+            left = before - store.count_messages_from(end) - keep
+            for messages in walk_messages(store, 0, end):
+                if left <= 0:
+                    break
+                left -= self._remove_messages(messages[:left]).count
+                yield len(messages)
+        else:
+            seqs = yield from list_matching_seqs(store, pattern, end)
+            for chunk in split_into_chunks(seqs[: max(len(seqs) - keep, 0)]):
+                yield self._remove_messages([store.get_existing_message(seq) for seq in chunk]).count
+        return Removed(before - len(store))
 
     def _enforce_subject_limit(self, subject: Subject) -> None:
         """Remove the oldest messages on ``subject`` until ``max_msgs_per_subject`` is met (STR-LIM-003).
@@ -444,38 +459,46 @@ class Stream:
         while chain is not None and 0 < limit < chain.count:
             self._remove_message(chain.oldest)
 
-    def _enforce_subject_limits(self) -> None:
-        """Enforce a new per-subject limit on every subject.
-
-        A stream can have a million subjects, but usually only a few of them exceed the per-subject limit.
-        """
+    def _enforce_subject_limits(self) -> Steps[None]:
+        """Enforce a new per-subject limit on every subject. No subject loses its last message."""
         limit, subjects = self.config.max_msgs_per_subject, self.store.subjects
-        if max([chain.count for chain in subjects.values.values()], default=0) > limit:
-            for subject in [subject for subject, chain in subjects.items_matching(b">") if chain.count > limit]:
-                self._enforce_subject_limit(subject)
+        for chunk in subjects.scan(b">"):
+            for chain in [subjects.values[each] for each in chunk]:
+                while 0 < limit < chain.count:
+                    self._remove_message(chain.oldest)
+                    yield 1
+            yield 1
 
-    def _enforce_stream_limits(self) -> None:
-        """Under ``discard: old``, remove the oldest messages until the limits hold (STR-LIM-001, STR-LIM-002)."""
+    def _is_over_stream_limits(self) -> bool:
+        """Return whether ``discard: old`` must remove the oldest message (STR-LIM-001, STR-LIM-002)."""
         config, store = self.config, self.store
-        if config.discard is Discard.NEW:
-            return
-        while 0 < config.max_msgs < len(store) or 0 < config.max_bytes < store.bytes:
-            first = store.first()
-            assert first is not None
-            self._remove_message(first)
+        return (
+            0 < config.max_msgs < len(store) or 0 < config.max_bytes < store.bytes
+        ) and config.discard is Discard.OLD
 
-    def _expire_messages(self, entry: Expire | Configure) -> Removed:
-        timestamp, expiry, count = entry.timestamp, self.expiry, 0
+    def _remove_oldest_message(self) -> None:
+        self._remove_message(self.store.get_existing_message(self.store.first_seq))
+
+    def _expire_messages(self, entry: Expire | Configure) -> Steps[Removed]:
+        """Remove the messages that exceed ``max_age``, and then those past their TTL (STR-SDM-006)."""
+        timestamp, expiry, outcome = entry.timestamp, self.expiry, Removed(0, [])
         self.timestamp = max(self.timestamp, timestamp)
-        self.window.forget(timestamp)
-        iterate = expiry.iterate_by_age_then_ttl if entry.rules >= RULES_9 else expiry.iterate_by_ttl_then_age
-        markers: list[Stored] = []
-        for message in iterate(timestamp, self.config.max_age):
-            self._remove_message(message)
-            count += 1
-            if self.config.subject_delete_marker_ttl:
-                self._mark(message, entry, markers)
-        return Removed(count, markers)
+        yield from self.window.forget_in_steps(timestamp)
+        find_next = expiry.find_oldest_past_max_age if entry.rules >= RULES_9 else expiry.next_too_old
+        while (message := find_next(timestamp, self.config.max_age)) is not None:
+            self._expire_message(message, entry, outcome)
+            yield 1
+        for seq in (yield from expiry.take_due_ttls(timestamp)):
+            if (message := self.store.get(seq)) is not None:
+                self._expire_message(message, entry, outcome)
+            yield 1
+        return outcome
+
+    def _expire_message(self, message: StoredMessage, entry: Expire | Configure, outcome: Removed) -> None:
+        self._remove_message(message)
+        outcome.count += 1
+        if self.config.subject_delete_marker_ttl:
+            self._mark(message, entry, outcome.markers)
 
     def _mark(self, gone: StoredMessage, entry: Expire | Configure, markers: list[Stored]) -> None:
         """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
@@ -489,7 +512,8 @@ class Stream:
         if entry.rules >= RULES_10:
             self.last_msg_id = b""
         self.expiry.add(marker)
-        self._enforce_stream_limits()
+        while self._is_over_stream_limits():
+            self._remove_oldest_message()
         markers.append(Stored(marker, previous=gone.seq))
 
     def _check_purge_allowed(self) -> Refused | None:
@@ -499,7 +523,7 @@ class Stream:
             return Refused(table.STREAM_PURGE_FAILED.filled("stream purge not permitted"))
         return None
 
-    def _purge(self, entry: Purge) -> Outcome:
+    def _purge(self, entry: Purge) -> Steps[Outcome]:
         self.timestamp = max(self.timestamp, entry.timestamp)
         seq, refused = entry.seq, self._check_purge_allowed()
         if refused is not None:
@@ -508,11 +532,9 @@ class Stream:
             if seq > LAST_START:
                 return Refused(table.STREAM_PURGE_FAILED.filled(START_TOO_FAR))
             self.schedules = Schedules()
+            self.expiry.on_all_messages_removed()
             return Removed(self.store.clear(seq))
-        if entry.subject in _EVERY_SUBJECT and seq and not entry.keep:
-            return self._remove_messages(self._messages_in_range(0, seq, entry.subject))
-        to_remove = self._matching(entry.subject, seq)
-        return self._remove_messages(to_remove[: max(len(to_remove) - entry.keep, 0)])
+        return (yield from self._remove_matching(entry.subject or ANY_REST, seq or self.store.last_seq + 1, entry.keep))
 
     def _purge_range(self, entry: PurgeRange) -> Outcome:
         self.timestamp = max(self.timestamp, entry.timestamp)
@@ -573,23 +595,7 @@ class Stream:
         is_whole = entry.subject in _EVERY_SUBJECT and not entry.keep
         return is_whole and (entry.seq == 0 or entry.seq > max(self.store.last_seq, 1))
 
-    def _matching(self, pattern: Subject, end: Seq = 0) -> list[StoredMessage]:
-        """Return the messages below the sequence ``end`` whose subject matches ``pattern``, oldest first.
-
-        An ``end`` of 0 means that there is no upper bound. An empty pattern matches every subject.
-        """
-        end = end or self.store.last_seq + 1
-        if not pattern:
-            return [message for message in self.store.messages() if message.seq < end]
-        found: list[StoredMessage] = []
-        for _, chain in self.store.subjects.items_matching(pattern):
-            message: StoredMessage | None = chain.oldest
-            while message is not None and message.seq < end:
-                found.append(message)
-                message = self.store.next_on_subject(message)
-        return sorted(found, key=_message_seq)
-
-    def _delete_message(self, entry: DeleteMessage) -> Outcome:
+    def _delete_message(self, entry: DeleteMessage) -> Steps[Outcome]:
         self.timestamp = max(self.timestamp, entry.timestamp)
         seq = entry.seq
         if self.config.sealed:
@@ -601,12 +607,12 @@ class Stream:
             return Refused(self._missing_message_error(seq))
         self._remove_message(message)
         if entry.erases and entry.rules >= RULES_6 and message.header_size:
-            self._hash_erased_msg_id(seq)
+            yield from self._hash_erased_msg_id(seq)
         return Removed(1)
 
-    def _hash_erased_msg_id(self, seq: Seq) -> None:
+    def _hash_erased_msg_id(self, seq: Seq) -> Steps[None]:
         """Replace the ID of an erased message with its hash, which still detects duplicates (STR-MDEL-001)."""
-        msg_id, last = self.window.replace_id_with_hash(seq), self.last_msg_id
+        msg_id, last = (yield from self.window.replace_id_with_hash(seq)), self.last_msg_id
         if last and not is_hashed_msg_id(last) and (last == msg_id or seq == self.store.last_seq):
             self.last_msg_id, self._erased_last_id = hash_msg_id(last), last
 
@@ -629,30 +635,32 @@ class Stream:
             return table.STREAM_MSG_DELETE_FAILED.filled("no message found")
         return table.SEQUENCE_NOT_FOUND.filled(seq)
 
-    def _configure(self, entry: Configure) -> Outcome:
+    def _configure(self, entry: Configure) -> Steps[Outcome]:
         """Apply a new configuration, and remove the messages that exceed its limits (STR-UPD-007)."""
         before, old = len(self.store), self.config
-        self.window.forget(entry.timestamp)
+        yield from self.window.forget_in_steps(entry.timestamp)
         self.config = decode_stream_config(entry.config)
         self.takes_any = _takes_any(self.config)
         self.window.window = self.config.duplicate_window
         if self.config.allow_msg_ttl:
-            self.expiry.enable_message_ttls()
+            yield from self.expiry.enable_message_ttls()
         markers: list[Stored] = []
         for limit in ENFORCEMENT_ORDER:
             if is_enforced(limit, old, self.config):
-                markers += self._enforce_limit(limit, entry)
+                markers += yield from self._enforce_limit(limit, entry)
         return Removed(before - len(self.store), markers)
 
-    def _enforce_limit(self, limit: Limit, entry: Configure) -> list[Stored]:
+    def _enforce_limit(self, limit: Limit, entry: Configure) -> Steps[list[Stored]]:
         """Remove the messages that exceed one limit, and return the delete markers that replace them."""
         match limit:
             case Limit.SIZE:
-                self._enforce_stream_limits()
+                while self._is_over_stream_limits():
+                    self._remove_oldest_message()
+                    yield 1
             case Limit.PER_SUBJECT:
-                self._enforce_subject_limits()
+                yield from self._enforce_subject_limits()
             case Limit.AGE:
-                return self._expire_messages(entry).markers
+                return (yield from self._expire_messages(entry)).markers
             case _:
                 assert_never(limit)
         return []
@@ -757,34 +765,3 @@ def _copy_with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
     """Return ``entry`` with the header ``name`` set to ``value``."""
     block = with_headers(without_headers(entry.body[: entry.header_size], [name]), [(name, value)])
     return with_body(entry, len(block), block + entry.body[entry.header_size :])
-
-
-def _message_seq(message: StoredMessage) -> Seq:
-    return message.seq
-
-
-def find_limit_error(
-    config: StreamConfig, store: MessageStore, entry: Publish, *, rolls_up: bool, in_batch: bool
-) -> Refused | None:
-    """Return an error if ``entry`` would exceed a limit of a ``discard: new`` stream, or None.
-
-    If the subject is at its own limit, the subject's oldest message can be removed to make room. In a batch, the
-    per-subject limit is checked last (STR-BAT-014).
-    """
-    chain = store.subjects.get(entry.subject) if config.max_msgs_per_subject > 0 else None
-    full = chain is not None and chain.count >= config.max_msgs_per_subject
-    crowded: Refused | None = None
-    if full and config.discard_new_per_subject and not rolls_up:
-        crowded = Refused(table.STREAM_STORE_FAILED.filled("maximum messages per subject exceeded"))
-        if not in_batch:
-            return crowded
-    yields = chain.oldest if chain is not None and full and crowded is None else None
-    if 0 < config.max_msgs <= len(store) and yields is None:
-        return Refused(table.STREAM_STORE_FAILED.filled("maximum messages exceeded"))
-    size = stored_size(config.storage, entry.subject, entry.header_size, entry.body)
-    freed = (
-        0 if yields is None else stored_size_for_length(config.storage, yields.subject, yields.header_size, yields.size)
-    )
-    if 0 < config.max_bytes < store.bytes + size and freed < size:
-        return Refused(table.STREAM_STORE_FAILED.filled("maximum bytes exceeded"))
-    return crowded

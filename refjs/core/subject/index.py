@@ -9,12 +9,16 @@ index. The last token of a subject is stored in its parent node's ``leaves``, so
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Generic, TypeVar, final
+from typing import Final, Generic, TypeVar, final
 
 from refjs.core.subject.grammar import ANY_REST, ANY_TOKEN, DOT
+from refjs.core.types.steps import CHUNK, split_into_chunks
 from refjs.core.types.units import Subject
 
 V = TypeVar("V")
+
+_NODE_COST: Final = 4
+"""The cost of visiting a node, relative to that of listing a subject."""
 
 
 @final
@@ -154,19 +158,36 @@ class SubjectTree(Generic[V]):
 
     def subjects_matching(self, pattern: Subject) -> Iterator[Subject]:
         """Yield each subject that matches ``pattern``. The tree must not change during iteration."""
+        for chunk in self.scan(pattern):
+            yield from chunk
+
+    def scan(self, pattern: Subject) -> Iterator[list[Subject]]:
+        """Yield the subjects that match ``pattern`` in lists, which may be empty. Each list costs one unit of work."""
         parts = pattern.split(DOT)
-        last = len(parts) - 1
-        # The nodes to visit, each with the index of the pattern token to match.
-        ahead: list[tuple[_Node, int]] = [(self._root, 0)]
-        while ahead:
-            node, depth = ahead.pop()
+        last, work = len(parts) - 1, 0
+        found: list[Subject] = []
+        path: list[Iterator[_Node]] = [iter([self._root])]  # The nodes that are left to visit at each depth.
+        while path:
+            node, depth = next(path[-1], None), len(path) - 1
+            if node is None:
+                path.pop()
+                continue
             token = parts[depth] if depth <= last else ANY_REST
             rest = token == ANY_REST and depth >= last
             if rest or (token == ANY_TOKEN and depth == last):
-                yield from node.leaves.values()
+                for chunk in split_into_chunks(node.leaves.values()):
+                    if len(found) >= CHUNK:
+                        yield found
+                        found = []
+                    found += chunk
             elif depth == last and token in node.leaves:
-                yield node.leaves[token]
+                found.append(node.leaves[token])
             if rest or (token == ANY_TOKEN and depth < last):
-                ahead.extend((branch, depth + 1) for branch in reversed(node.branches.values()))
+                path.append(iter(node.branches.values()))
             elif depth < last and token in node.branches:
-                ahead.append((node.branches[token], depth + 1))
+                path.append(iter([node.branches[token]]))
+            work += _NODE_COST
+            if work >= CHUNK:
+                yield found
+                found, work = [], 0
+        yield found

@@ -7,7 +7,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, final
 
 from refjs.core.jetstream.consumers.push_delivery import PushDelivery
-from refjs.core.stream.search import last_matching_message, next_matching_message
+from refjs.core.stream.search import find_next_message, last_matching_message
+from refjs.core.types.steps import finish
 from refjs.explain.rules.facts import (
     ConsumerFacts,
     Contents,
@@ -146,7 +147,7 @@ class _RecordedStream(StreamFacts):
         return _build_message_facts(self._host.replica.stream.store.get(seq))
 
     def find_next_matching_message(self, filters: list[bytes], seq: Seq) -> MessageFacts | None:
-        return _build_message_facts(next_matching_message(self._host.replica.stream.store, filters, seq))
+        return _build_message_facts(finish(find_next_message(self._host.replica.stream.store, filters, seq)))
 
     def find_last_on_subject(self, subject: bytes) -> MessageFacts | None:
         return _build_message_facts(last_matching_message(self._host.replica.stream.store, subject))

@@ -197,6 +197,12 @@ class RouteConnection(SocketConnection):
         self.out_bytes += len(data)
         self.send(data)
 
+    def _find_output_limit(self) -> int:
+        return BACKLOG_FULL
+
+    def _name_route_peer(self) -> str:
+        return "" if self.theirs is None else self.theirs.name
+
     def is_backlog_undrained(self) -> bool:
         """Return whether the publishers that the full write buffer has paused must still wait."""
         return not self._closing and 2 * self.pending() > BACKLOG_FULL

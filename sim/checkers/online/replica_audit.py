@@ -153,7 +153,7 @@ class Auditor:
         Small replicas are checked more often, to catch errors that last only a short time.
         """
         steps = self._steps.get((server, group), 0) + 1
-        is_due = steps * _CHECKED >= _OVERHEAD + len(replica.stream.store) and not replica.late_counts.tallies
+        is_due = steps * _CHECKED >= _OVERHEAD + len(replica.stream.store)
         self._steps[server, group] = 0 if is_due else steps
         if is_due:
             replica.check_invariants()
@@ -180,7 +180,7 @@ class Auditor:
         if looks >= self._due.get(group, 1):
             self._due[group] = 2 * looks
             self.check_snapshot_restore(server, group, index, state)
-            if isinstance(state, Replica) and not state.late_counts.tallies:
+            if isinstance(state, Replica):
                 state.check_invariants()
 
     def check_snapshot_restore(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:

@@ -36,6 +36,7 @@ from refjs.core.stream.entries import (
 )
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import finish
 from refjs.core.types.units import Nanos, Seq
 
 _LAST_ENTRY: Final[dict[type, type]] = {
@@ -184,10 +185,10 @@ def _call_first(owner: object, name: str, watch: Callable[..., object]) -> Itera
 @contextmanager
 def judge_stepped_removals() -> Iterator[SteppedRemovals]:
     """Judge every server in this process. A violation raises ``AssertionError`` in the server's turn."""
-    judge, select = SteppedRemovals(), vars(stream_api)["select"]
+    judge, select = SteppedRemovals(), vars(stream_api)["select_in_steps"]
 
     def on_get(store: MessageStore, *request: object) -> None:
-        judge.on_read(store, select(store, *request))
+        judge.on_read(store, finish(select(store, *request)))
 
     def on_direct_get(direct: DirectGet, _reply: object, message: StoredMessage, *_rest: object) -> None:
         judge.on_read(vars(direct)["_stream"].store, message)
@@ -211,7 +212,7 @@ def judge_stepped_removals() -> Iterator[SteppedRemovals]:
         stack.enter_context(_call_first(StreamHost, "_start_serving", judge.on_lead))
         stack.enter_context(_call_first(StreamHost, "propose", judge.on_propose))
         stack.enter_context(_call_first(StreamHost, "_on_entry_applied", judge.on_applied))
-        stack.enter_context(_call_first(stream_api, "select", on_get))
+        stack.enter_context(_call_first(stream_api, "select_in_steps", on_get))
         stack.enter_context(_call_first(DirectGet, "_send_message", on_direct_get))
         stack.enter_context(_call_first(ConsumerHost, "_build_message", on_delivery))
         stack.enter_context(_call_first(StreamHost, "info", judge.on_count))

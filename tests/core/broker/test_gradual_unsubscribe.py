@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from refjs.core.engine.events import DeadlineReached
 from refjs.core.engine.options import BrokerOptions
 from refjs.testing.virtual import VirtualServer
 
@@ -12,6 +11,7 @@ COUNT = 5000
 def test_many_subscriptions_are_removed_over_several_turns() -> None:
     """Each turn removes some subscriptions until none remain, and other clients are served in between."""
     server = VirtualServer(BrokerOptions(jetstream=False))
+    server.finishes_work = False
     before = len(server.broker.accounts.default)
     client, other = server.connect(), server.connect()
     for each in (client, other):
@@ -20,11 +20,7 @@ def test_many_subscriptions_are_removed_over_several_turns() -> None:
     client.close()
     left = [len(server.broker.accounts.default) - before]
     while left[-1]:
-        due = server.broker.next_deadline()
-        assert due is not None
-        assert due <= server.now + len(left)
-        server.now = due
-        server.turn(DeadlineReached())
+        assert server.broker.next_deadline() == server.now
         other.receive()
         other.send(b"PUB many.%d 1\r\n!\r\nPING\r\n" % (COUNT // 2))
         assert other.receive() == b"PONG\r\n"
@@ -37,6 +33,7 @@ def test_many_subscriptions_are_removed_over_several_turns() -> None:
 def test_few_subscriptions_are_removed_on_disconnect() -> None:
     """A client's few subscriptions are all removed in the turn in which it disconnects."""
     server = VirtualServer(BrokerOptions(jetstream=False))
+    server.finishes_work = False
     before = len(server.broker.accounts.default)
     client = server.connect()
     client.send(b'CONNECT {"verbose":false}\r\nSUB a 1\r\nSUB b 2\r\n')

@@ -61,7 +61,8 @@ def _reload(server: VirtualServer, tenants: list[AccountConfig], hub: AccountCon
 def _serve(tenants: list[AccountConfig]) -> tuple[VirtualServer, list[VirtualClient]]:
     """Return a server that works incrementally, and a client with ten subscriptions for each tenant."""
     security = SecurityConfig(accounts=(_HUB, *tenants))
-    server = VirtualServer(BrokerOptions(security=security, jetstream=False, incremental=True))
+    server = VirtualServer(BrokerOptions(security=security, jetstream=False))
+    server.finishes_work = False
     return server, [enter(server, tenant.users[0].name, *_SUBS) for tenant in tenants]
 
 

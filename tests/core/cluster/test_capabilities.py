@@ -123,7 +123,7 @@ def test_the_kinds_of_log_entry_are_those_of_the_current_store_format() -> None:
 
     See docs/internals/contributing.md.
     """
-    assert [len(get_args(kinds)) for kinds in (MetaEntry, GroupEntry, ConsumerEntry)] == [5, 21, 13]
+    assert [len(get_args(kinds)) for kinds in (MetaEntry, GroupEntry, ConsumerEntry)] == [5, 22, 13]
 
 
 @pytest.mark.req("STR-LIM-007", "STR-BAT-014")

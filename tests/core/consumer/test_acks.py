@@ -37,7 +37,7 @@ def test_an_explicit_ack_settles_one_message() -> None:
     for second, (seq, settled) in enumerate([(1, [1]), (2, [2]), (1, [1]), (4, []), (0, []), (3, [3])], 2):
         assert ack(consumer, seq, seq, second) == settled
         assert floor(consumer)[2] == second
-    assert (consumer.unacked_seqs(), consumer.deliveries, floor(consumer)) == ([], {}, (3, 3, 7))
+    assert (list(consumer.unacked_seqs()), consumer.deliveries, floor(consumer)) == ([], {}, (3, 3, 7))
     assert deliver(consumer, 1, 4, 2) == [(4, 4, 1)]
 
 
@@ -99,7 +99,7 @@ def test_ack_all_for_a_removed_redelivery_leaves_later_acks_valid(rules: int, le
     consumer.removed(StoredMessage(2, 0, b"s", 0, b""), 0)
     for seq, consumer_seq in ((2, 4), (3, 3)):
         consumer.apply(Acknowledge(seq, consumer_seq, SECOND, rules))
-    assert consumer.unacked_seqs() == left
+    assert list(consumer.unacked_seqs()) == left
 
 
 @pytest.mark.req("CON-ACK-004")

@@ -28,7 +28,7 @@ def test_removed_pending_message_is_reported_and_advances_the_ack_floor() -> Non
     assert remove(consumer, 1) is None
     assert (consumer.ack_floor.stream_seq, consumer.ack_floor.last_active) == (1, 9 * SECOND)
     assert remove(consumer, 2) == (2, 2, 1, 8)
-    assert consumer.unacked_seqs() == []
+    assert list(consumer.unacked_seqs()) == []
 
 
 @pytest.mark.req("CON-PRG-004")
@@ -48,6 +48,6 @@ def test_removed_message_past_max_deliver_is_forgotten(*, purged: bool) -> None:
     deliver(consumer, 1)
     consumer.apply(ExhaustDeliveries(1, SECOND))
     assert remove(consumer, 1, purged=purged) is None
-    assert (consumer.unacked_seqs(), consumer.deliveries) == ([], {})
+    assert (list(consumer.unacked_seqs()), consumer.deliveries) == ([], {})
     assert consumer.ack_floor.last_active == (0 if purged else 9 * SECOND)
     assert consumer.num_pending == 9

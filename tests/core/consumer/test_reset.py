@@ -33,7 +33,7 @@ def test_reset_clears_pending_messages_and_delivery_counts() -> None:
     consumer.apply(Reset(1, SECOND))
     consumer.check_invariants()
     assert (len(consumer.pending), consumer.pending.redelivery_queue_length(), consumer.next_deadline()) == (0, 0, None)
-    assert (consumer.unacked_seqs(), consumer.deliveries) == ([], {})
+    assert (list(consumer.unacked_seqs()), consumer.deliveries) == ([], {})
     late = consumer.apply(AdvanceTime(100 * SECOND))
     assert (late.deliveries, late.removed, late.exhausted) == ([], [], [])
     assert deliver(consumer, 1, revision=before) == []  # this delivery was chosen before the reset

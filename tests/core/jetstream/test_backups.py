@@ -80,14 +80,17 @@ def test_backup_ends_when_the_deliver_subject_has_no_interest() -> None:
 
 
 @pytest.mark.req("STR-SNAP-002")
-def test_large_backup_sends_at_most_one_megabyte_per_turn() -> None:
-    """One turn sends at most a megabyte, whatever the window size. The rest follows without further input."""
+def test_large_backup_sends_at_most_one_chunk_per_turn() -> None:
+    """One turn sends at most one chunk, whatever the window size. The rest follows without further input."""
     server = VirtualServer()
     client = connect(server)
     _fill(client, 4096 * KIB)
     client.send(wire.sub(b"to", b"2"))
+    server.finishes_work = False
     client.send(wire.pub(b"$JS.API.STREAM.SNAPSHOT.S", b'{"deliver_subject":"to"}'))
-    assert sum(len(chunk.payload) for chunk in received(client)) == 1 << 20
+    while not (first := received(client)):
+        assert server.run_next_turn()
+    assert sum(len(chunk.payload) for chunk in first) == 128 * KIB
     server.advance(MILLISECOND)
     rest = received(client)
     assert sum(len(chunk.payload) for chunk in rest) > 3 << 20

@@ -294,6 +294,7 @@ def test_large_push_backlog_does_not_block_other_clients(count: int, size: int, 
     publisher.create("memory", deliver_subject="push", ack_policy="none")
     publisher.publish(count, size)
     reader = server.connect()
+    server.finishes_work = False
     reader.send(wire.connect(b"{}") + wire.sub(b"push", b"7"))
     assert 0 < reader.receive().count(b"MSG s 7 ") <= 2 * first < count
     assert b'"num_pending":' in publisher.ask("CONSUMER.INFO.S.C")

@@ -16,6 +16,7 @@ def _readers() -> tuple[VirtualServer, VirtualClient]:
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "allow_direct": True})
     client.send(wire.pub(b"s", bytes(1_000_000)) * 9)
+    server.finishes_work = False
     inboxes = (b"in.2", b"in.3", b"in.4")
     client.send(b"".join([wire.sub(inbox, inbox[-1:]) for inbox in inboxes]))
     client.send(b"".join([wire.pub(b"$JS.API.DIRECT.GET.S", b'{"seq":1,"batch":9}', inbox) for inbox in inboxes]))
@@ -23,13 +24,13 @@ def _readers() -> tuple[VirtualServer, VirtualClient]:
 
 
 @pytest.mark.req("STR-DIR-006")
-def test_large_responses_are_sent_one_at_a_time() -> None:
-    """After 8 MiB, the next request waits for the write to finish. It is served if its inbox still has interest."""
+def test_large_responses_take_several_turns() -> None:
+    """A turn sends 4 MiB. The rest of a response follows if its inbox still has interest."""
     server, client = _readers()
-    assert [message.subject for message in received(client)] == [b"in.2"] * 10
+    assert [message.subject for message in received(client)] == [b"in.2"] * 5
     client.send(wire.unsub(b"3"))
     server.advance(MILLISECOND)
-    assert [message.subject for message in received(client)] == [b"in.4"] * 10
+    assert sorted(message.subject for message in received(client)) == [b"in.2"] * 5 + [b"in.4"] * 10
 
 
 @pytest.mark.req("STR-DEL-001", "STR-DIR-006")

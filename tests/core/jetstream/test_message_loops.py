@@ -41,11 +41,11 @@ def create_forwarder(client: VirtualClient, name: str, subject: str, target: str
 
 
 @pytest.mark.req("PRO-DLV-010")
-@pytest.mark.parametrize("incremental", [False, True])
 @pytest.mark.parametrize("name", LOOPS)
-def test_message_loop_does_not_starve_clients(name: str, *, incremental: bool) -> None:
+def test_message_loop_does_not_starve_clients(name: str) -> None:
     """A turn does a bounded part of a loop, a client's turn does none of it, and deleting the stream ends it."""
-    server = VirtualServer(BrokerOptions(incremental=incremental))
+    server = VirtualServer()
+    server.finishes_work = False
     client = connect(server)
     for endpoint, body in LOOPS[name].requests:
         assert "error" not in ask(client, endpoint, body)
@@ -110,7 +110,7 @@ def test_long_republish_chain_is_delayed_but_keeps_message_order(streams: int, *
 def test_full_backlog_drops_further_messages() -> None:
     """The messages that wait for a later turn use at most 128 MiB."""
     drops: list[None] = []
-    backlog = Backlog(Timers(), lambda: None, lambda: drops.append(None), incremental=True)
+    backlog = Backlog(Timers(), lambda: None, lambda: drops.append(None))
     subscription, message = Subscription(b"a", sink=lambda _: True), Message(b"a", b"", 0, bytes(1 << 20))
     held = [backlog.queue_if_over_budget(subscription, message, None, SHORT_CHAIN + 1) for _ in range(131)]
     assert (held.count(True), len(drops)) == (130, 2)

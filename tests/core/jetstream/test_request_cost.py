@@ -118,7 +118,7 @@ def test_request_cost_is_independent_of_the_number_of_streams(
     security: SecurityConfig, bounds: JetStreamBounds
 ) -> None:
     """Every request about one stream does the same work, however many other streams the account has."""
-    server = VirtualServer(BrokerOptions(security=security, bounds=bounds, incremental=True))
+    server = VirtualServer(BrokerOptions(security=security, bounds=bounds))
     ask = _client(server)
     few = _work(ask, [_stream_steps("A")] * 2)
     for number in range(_MANY):
@@ -143,6 +143,7 @@ def test_request_cost_is_independent_of_the_number_of_consumers(retention: str) 
     """Every request about one consumer does the same work, however many other consumers the stream has."""
     ask = _client(VirtualServer(BrokerOptions(security=_security(JetStreamLimits()))))
     ask("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["S.>"], "retention": retention})
+    _work(ask, [_consumer_steps("S", "FIRST")])  # The first consumer of a server finds nothing to clean up.
     few = _work(ask, (_consumer_steps("S", name) for name in "AB"))
     for number in range(_MANY):
         _add(ask, _consumer_steps("S", f"C{number}"), 1)
@@ -171,7 +172,7 @@ def test_cluster_request_cost_is_independent_of_the_number_of_streams() -> None:
 
     The totals cannot be compared, because a random leader may add a hop between servers.
     """
-    net = cluster(security=_security(_LIMITS), in_parts=True)
+    net = cluster(security=_security(_LIMITS))
     client = net.connect("n1", "u0")
 
     def ask(subject: str, body: object) -> None:

@@ -167,6 +167,7 @@ def test_mirror_copies_a_large_stream_incrementally() -> None:
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", storage="memory")
     asker.client.send(b"PUB S 1\r\nx\r\n" * 5_000)
+    asker.server.finishes_work = False
     asker.ask("STREAM.CREATE.M", name="M", storage="memory", mirror={"name": "S"})
     assert asker.ask("STREAM.INFO.M")["state"]["messages"] < 2_000
     asker.server.advance(SECOND)

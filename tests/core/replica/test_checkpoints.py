@@ -15,7 +15,7 @@ from tests.core.storage.model.session import CAPACITY, Session
 
 
 def _create_stream(servers: int = 1, replicas: int = 1, features: tuple[str, ...] = ()) -> Session:
-    options = {"compact_entries": 10_000, "retain_entries": 0, "sync_always": False, "in_parts": False}
+    options = {"compact_entries": 10_000, "retain_entries": 0, "sync_always": False}
     run = Session(Deployment(seed=1, servers=servers, replicas=replicas, features=[*features], **options))
     assert run.create({})
     run.servers.run(60 * SECOND)

@@ -94,7 +94,7 @@ def test_reclaiming_resumes_after_a_crash() -> None:
 def test_replicas_reclaim_space_of_removed_messages(how: str) -> None:
     """The remaining messages are intact, also after a restart."""
     endpoint, body, left = LOSSES[how]
-    net = cluster(size=2, in_parts=True)
+    net = cluster(size=2)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", CONFIG | {"num_replicas": 2})
 

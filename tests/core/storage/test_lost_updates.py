@@ -18,7 +18,7 @@ _LIMITS: Final = {"max_msgs": 1, "max_msgs_per_subject": 1, "max_bytes": 34}
 
 
 def _create_stream(servers: int, replicas: int, config: dict[str, Any]) -> Session:
-    options = {"compact_entries": 10_000, "retain_entries": 0, "sync_always": True, "in_parts": False}
+    options = {"compact_entries": 10_000, "retain_entries": 0, "sync_always": True}
     run = Session(Deployment(seed=1, servers=servers, replicas=replicas, features=["any_settings"], **options))
     if run.servers.is_cluster:
         run.servers.elect()

@@ -8,12 +8,13 @@ import pytest
 
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.stream.duplicate_window import DuplicateWindow
+from refjs.core.types.steps import finish
 
 
 def written(window: DuplicateWindow) -> bytes:
     """Return the serialized window."""
     writer = Writer()
-    window.write(writer)
+    finish(window.write(writer))
     return writer.to_bytes()
 
 

@@ -8,6 +8,7 @@ from typing import Final
 import pytest
 
 from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.stream.incremental import MissingSeqs
 from refjs.core.stream.store import MessageStore
@@ -27,7 +28,7 @@ _DELETED: Final = [each + 1 for each in range(_MANY) if each % _SUBJECTS == 3 or
 
 def _filled(storage: str) -> tuple[VirtualServer, VirtualClient]:
     """Return a server with a stream in which every tenth message and one long run of messages are deleted."""
-    server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
+    server = VirtualServer(BrokerOptions(turn=TurnLimits(work=256)), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage})
     for start in range(0, _MANY, 1000):
@@ -41,6 +42,7 @@ def _filled(storage: str) -> tuple[VirtualServer, VirtualClient]:
         while not received(client):
             server.advance(1)
     client.send(wire.sub(b"later.*", b"2"))
+    server.finishes_work = False
     return server, client
 
 
@@ -75,7 +77,7 @@ def test_deleted_details_are_listed_incrementally_as_of_the_request(storage: str
             ask(other, "STREAM.PURGE.S")
         elif turns == 1 and meanwhile == "deletion of the stream":
             ask(other, "STREAM.DELETE.S")
-        server.advance(1)
+        server.run_next_turn()
     assert turns > 1
     state = _state(answers[0].payload)
     assert state["deleted"] == _DELETED
@@ -95,7 +97,7 @@ def test_pipelined_requests_are_answered_in_order_after_a_long_list() -> None:
     assert not _late(client)
     answers: list[bytes] = []
     while len(answers) < len(requests):
-        server.advance(1)
+        assert server.run_next_turn()
         answers += [message.subject for message in _late(client)]
     assert answers == [b"later.0", b"later.1", b"later.2", b"later.3"]
     assert ask(client, "STREAM.INFO.S")["state"]

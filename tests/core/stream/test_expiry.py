@@ -10,6 +10,7 @@ from refjs.core.stream.entries import DeleteMessage, Expire, Publish, Purge, Sto
 from refjs.core.stream.expiry import Expiry
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StreamConfig
+from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from tests.core.stream.test_stream import T0, configure, publish, seqs, stream_of
@@ -18,7 +19,7 @@ from tests.core.stream.test_stream import T0, configure, publish, seqs, stream_o
 def written(expiry: Expiry) -> bytes:
     """Return the serialized ``expiry``."""
     writer = Writer()
-    expiry.write(writer)
+    finish(expiry.write(writer))
     return writer.to_bytes()
 
 

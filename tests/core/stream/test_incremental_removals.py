@@ -31,6 +31,7 @@ from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 from refjs.core.wire.headers import build
 
 SUBJECTS = (b"a", b"b", b"a.b", b"a.c", b"b.a.c")
@@ -183,6 +184,7 @@ def test_message_without_interest_takes_a_sequence_but_is_not_stored(rollup: byt
         stream.publish(Publish(subject, 0, b"x", 1), wanted=True)
     block = build(b"", [(b"Nats-Rollup", rollup)]) if rollup else b""
     outcome = stream.publish(Publish(b"a", len(block), block, 1), wanted=False)
+    finish(stream.roll_up())
     assert isinstance(outcome, Skipped)
     assert (outcome.seq, outcome.empties) == (3, not left)
     assert [seq for seq, _ in held(stream)] == left

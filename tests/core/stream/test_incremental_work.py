@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.jetstream.api.subject_counts import SubjectCounts
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.replica.stream_log import StreamLog
 from refjs.core.storage.body_store import SEGMENT_SHIFT
 from refjs.core.storage.memory import MemoryDisk
@@ -21,6 +21,7 @@ from refjs.core.stream.store import MessageStore, SubjectChain
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish, sort_in_steps
 from refjs.core.types.units import MILLISECOND
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
@@ -34,7 +35,7 @@ _STRIDE: Final = 2459
 
 
 def _filled(subjects: list[bytes]) -> tuple[VirtualServer, VirtualClient]:
-    server = VirtualServer(BrokerOptions(incremental=True))
+    server = VirtualServer(BrokerOptions(turn=TurnLimits(work=256)))
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "storage": "memory"})
     client.send(b"".join([wire.pub(subject, b"") for subject in subjects]))
@@ -48,15 +49,17 @@ def test_subject_details_are_sorted_and_encoded_incrementally(pattern: str, offs
     subjects = [f"s.{number * _STRIDE % _MANY}" for number in range(_MANY)]
     server, client = _filled([subject.encode() for subject in subjects])
     body = json.dumps({"subjects_filter": pattern, "offset": offset}).encode()
+    server.finishes_work = False
+    other = connect(server)
     client.send(wire.pub(b"$JS.API.STREAM.INFO.S", body, b"answer"))
-    ask(connect(server), "STREAM.PURGE.S")
-    received(client)  # discards the other client's response
+    other.send(wire.pub(b"$JS.API.STREAM.PURGE.S", b"", b"ignored"))
     turns = 0
     while not (answers := received(client)):
         turns += 1
-        server.advance(1)
+        assert server.run_next_turn()
 
     assert turns > 3
+    assert ask(client, "STREAM.INFO.S")["state"]["messages"] == 0
     shown = json.loads(answers[0].payload)["state"]["subjects"]
     assert list(shown.items()) == [(subject, 1) for subject in sorted(subjects)[offset:]]
 
@@ -75,13 +78,9 @@ def test_non_utf8_subjects_are_sorted_by_their_displayed_text() -> None:
 @given(st.integers(1, 7000), st.sampled_from([1, 7919, 104_729]), st.integers(1, 8000))
 def test_incremental_sort_yields_the_first_subjects_in_order(count: int, stride: int, wanted: int) -> None:
     """For any number and order of subjects, the requested number of smallest subjects comes first, sorted."""
-    store = MessageStore(StorageKind.MEMORY)
-    for number in range(count):
-        store.append(b"s.%05d" % (number * stride % count), 0, b"", 0)
-    subjects = SubjectCounts(store, b">")
-
-    assert max(subjects.sort_incrementally(wanted)) <= 2500
-    assert subjects.ordered[:wanted] == sorted(store.subjects.values)[:wanted]
+    subjects = list(dict.fromkeys(b"s.%05d" % (number * stride % count) for number in range(count)))
+    assert max(sort_in_steps(subjects, wanted)) <= 2500 // 8
+    assert finish(sort_in_steps(subjects, wanted))[:wanted] == sorted(subjects)[:wanted]
 
 
 def test_subjects_are_freed_after_messages_at_a_quarter_of_the_rate() -> None:

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.jetstream.streams.incremental import FEW
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
@@ -18,10 +18,11 @@ from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 12_000
 _SUBJECTS: Final = 10
+_FEW: Final = 2 * TurnLimits().work
 
 
 def _filled(storage: str, **config: object) -> tuple[VirtualServer, VirtualClient]:
-    server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
+    server = VirtualServer(BrokerOptions(), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage, **config})
     ask(client, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
@@ -42,9 +43,10 @@ def _state(client: VirtualClient) -> dict[str, int]:
 @pytest.mark.req("STR-PRG-001")
 @pytest.mark.parametrize("storage", ["memory", "file"])
 @pytest.mark.parametrize(
-    ("request_body", "count", "in_parts"),
+    ("request_body", "count", "has_steps"),
     [
-        ({"filter": "s.3"}, _MANY // _SUBJECTS, False),
+        ({"filter": "s.3", "seq": 5001}, 500, False),
+        ({"filter": "s.3"}, _MANY // _SUBJECTS, True),
         ({"filter": "*.*"}, _MANY, True),
         ({"seq": 9001}, 9000, True),
         ({"keep": 100}, _MANY - 100, True),
@@ -55,13 +57,13 @@ def _state(client: VirtualClient) -> dict[str, int]:
 )
 @pytest.mark.long
 def test_large_purge_is_incremental_with_consistent_counts(
-    storage: str, request_body: object, count: int, *, in_parts: bool
+    storage: str, request_body: object, count: int, *, has_steps: bool
 ) -> None:
     """The counts are correct between steps, and the response comes at the end. A small purge takes one step."""
     server, client = _filled(storage)
     seen, answer = _watch(server, client, "PURGE", request_body)
     assert answer["purged"] == count
-    assert (len(seen) > 1) == in_parts
+    assert (len(seen) > 1) == has_steps
     assert seen == sorted(seen, reverse=True)
     assert _state(client)["messages"] == _MANY - count
 
@@ -71,11 +73,13 @@ def _watch(
 ) -> tuple[list[int], dict[str, object]]:
     """Return the stored message count in each turn until a request is answered, and the response."""
     request = wire.pub(f"$JS.API.STREAM.{what}.S".encode(), json.dumps(body).encode(), b"later")
+    server.finishes_work = False
     client.send(wire.sub(b"later", b"2") + request)
     seen: list[int] = []
     while not (answers := received(client)):
         seen.append(_count_between_steps(server))
-        server.advance(1)
+        assert server.run_next_turn()
+    server.finishes_work = True
     return seen, json.loads(answers[0].payload)
 
 
@@ -84,20 +88,24 @@ def _count_between_steps(server: VirtualServer) -> int:
     assert server.broker.jetstream is not None
     replica = server.broker.jetstream.streams["$G"].hosts["S"].replica
     store = replica.stream.store
+    if server.broker.jetstream.streams["$G"].hosts["S"].pause.is_on:  # No client can read the middle of an entry.
+        return len(store)
     assert sum(chain.count for chain in store.subjects.values.values()) == len(store)
     assert all(each.num_pending == len(store) for each in replica.consumers.values() if not each.filters)
     return len(store)
 
 
 @pytest.mark.req("STR-PRG-001")
-def test_restart_during_a_purge_restores_no_purged_message() -> None:
-    """Purged messages stay purged, the remaining state is consistent, and messages outside the purge remain."""
+def test_restart_during_a_purge_finishes_it() -> None:
+    """No client sees half of the purge, and the messages outside it remain."""
     server, client = _filled("file")
+    server.finishes_work = False
     client.send(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"seq":9001}', b"later"))
-    left = _count_between_steps(server)
+    assert _MANY - 9000 < _count_between_steps(server) < _MANY
     server.restart()
+    server.finishes_work = True
     state = _state(connect(server))
-    assert (state["messages"], state["first_seq"], state["last_seq"]) == (left, _MANY - left + 1, _MANY)
+    assert (state["messages"], state["first_seq"], state["last_seq"]) == (_MANY - 9000, 9001, _MANY)
 
 
 @pytest.mark.req("STR-LIM-001", "STR-UPD-007")
@@ -124,7 +132,7 @@ def test_lowered_per_subject_limit_is_enforced_incrementally(storage: str) -> No
     config = {"name": "S", "subjects": ["s.*"], "storage": storage, "max_msgs_per_subject": 100}
     seen, _ = _watch(server, client, "UPDATE", config)
     assert len(seen) > _MANY // 2048
-    assert max(before - after for before, after in pairwise([*seen, _state(client)["messages"]])) <= FEW
+    assert max(before - after for before, after in pairwise([*seen, _state(client)["messages"]])) <= _FEW
     assert _state(client)["first_seq"] == _MANY - 100 * _SUBJECTS + 1
     state = ask(client, "STREAM.INFO.S", {"subjects_filter": ">"})["state"]
     assert isinstance(state, dict)
@@ -140,13 +148,14 @@ def test_deleting_an_interest_consumer_releases_messages_incrementally(*, is_las
         other = {"durable_name": "D", "ack_policy": "all", "deliver_policy": "new", "filter_subject": "s.3"}
         ask(client, "CONSUMER.CREATE.S.D", {"stream_name": "S", "config": other})
         client.send(wire.pub(b"s.3", b"x") + wire.pub(b"s.4", b"x"))
+    server.finishes_work = False
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.CONSUMER.DELETE.S.C", b"", b"later"))
     seen: list[object] = []
     while not (answers := received(client)):
-        seen.append(ask(client, "STREAM.NAMES")["streams"])
-        server.advance(1)
+        seen.append(_count_between_steps(server))
+        assert server.run_next_turn()
     assert json.loads(answers[0].payload)["success"]
-    assert (len(seen) > _MANY // FEW) != is_last
+    assert (len(seen) > _MANY // _FEW) != is_last
     state = ask(client, "STREAM.INFO.S", {})["state"]
     assert isinstance(state, dict)
     assert (state["messages"], state["first_seq"]) == ((0, _MANY + 1) if is_last else (1, _MANY + 1))
@@ -164,13 +173,14 @@ def test_switch_to_interest_retention_removes_messages_incrementally(storage: st
         ask(client, f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": whole})
     client.send(wire.pub(b"s.3", b"x") + wire.pub(b"s.6", b"x"))
     body = json.dumps({"name": "S", "subjects": ["s.*"], "storage": storage, "retention": "interest"})
+    server.finishes_work = False
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.STREAM.UPDATE.S", body.encode(), b"later"))
     seen: list[int] = []
     while not (answers := received(client)):
         seen.append(_count_between_steps(server))
-        server.advance(1)
+        assert server.run_next_turn()
     assert json.loads(answers[0].payload)["config"]["retention"] == "interest"
-    assert max(before - after for before, after in pairwise([*seen, _messages(client)])) <= FEW
+    assert max(before - after for before, after in pairwise([*seen, _messages(client)])) <= _FEW
     assert _messages(client) == _MANY * (_SUBJECTS - 3) // _SUBJECTS + 2
 
 
@@ -188,7 +198,7 @@ def test_lowered_max_age_is_enforced_incrementally() -> None:
     client.send(wire.pub(b"s.0", b"young"))
     config = {"name": "S", "subjects": ["s.*"], "storage": "memory", "max_age": SECOND, "duplicate_window": SECOND}
     seen, _ = _watch(server, client, "UPDATE", config)
-    assert max(before - after for before, after in pairwise([*seen, _state(client)["messages"]])) <= FEW
+    assert max(before - after for before, after in pairwise([*seen, _state(client)["messages"]])) <= _FEW
     assert _state(client)["messages"] == 1
 
 
@@ -196,7 +206,9 @@ def test_lowered_max_age_is_enforced_incrementally() -> None:
 def test_many_expired_messages_are_removed_incrementally() -> None:
     """If many messages expire at once, each turn removes some, and a request waits until all are gone."""
     server, client = _filled("memory", max_age=SECOND)
-    server.advance(SECOND + (250 - _MANY // 1000) * MILLISECOND)  # expiry is checked every 250 ms
+    server.advance(SECOND + (249 - _MANY // 1000) * MILLISECOND)  # expiry is checked every 250 ms
+    server.now, server.finishes_work = server.now + MILLISECOND, False
+    assert server.run_next_turn()
     assert 0 < _count_between_steps(server) < _MANY
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.STREAM.INFO.S", b"", b"later"))
     assert not received(client)
@@ -218,7 +230,7 @@ def test_purge_up_to_a_sequence_removes_at_most_200_per_turn(storage: str) -> No
 @pytest.mark.req("STR-UPD-007")
 @pytest.mark.parametrize(
     ("options", "has_steps"),
-    [(BrokerOptions(), False), (BrokerOptions(incremental=True), True), (BrokerOptions(in_parts=True), True)],
+    [(BrokerOptions(turn=TurnLimits(work=1 << 20)), False), (BrokerOptions(), True)],
 )
 def test_steps_enforce_limits_in_the_same_order_as_one_entry(options: BrokerOptions, *, has_steps: bool) -> None:
     """``max_msgs`` removes the old subject entirely.  The per-subject limit, applied first, would have kept some."""
@@ -227,7 +239,7 @@ def test_steps_enforce_limits_in_the_same_order_as_one_entry(options: BrokerOpti
     config = {"name": "S", "subjects": ["s.*"], "storage": "memory"}
     ask(client, "STREAM.CREATE.S", config)
     ask(client, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
-    many = FEW + 100
+    many = _FEW + 100
     client.send(wire.pub(b"s.old", b"") * many + wire.pub(b"s.new", b"") * many)
 
     seen, _ = _watch(server, client, "UPDATE", {**config, "max_msgs": many, "max_msgs_per_subject": 10})

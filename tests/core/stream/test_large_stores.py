@@ -15,10 +15,11 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, incremental, paging
 from refjs.core.stream.message_index import ROWS
-from refjs.core.stream.search import count_matching_from, start_registered_count
+from refjs.core.stream.search import count_matching, find_next_message
 from refjs.core.stream.store import MessageStore, stored_size
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StorageKind
+from refjs.core.types.steps import finish
 
 SUBJECTS: Final = (b"a", b"b", b"often", b"often", b"often", b"a.long.one")
 
@@ -105,7 +106,7 @@ class Stores:
         """Reload the store from disk."""
         if self.bodies is not None:
             writer = Writer()
-            paging.save_all_and_write_index(self.store, writer)
+            paging.save_all_and_write_index(self.store, writer, finish(paging.encode_subjects(self.store)))
             self.store = MessageStore(self.kind, 0, self.bodies)
             paging.read_index(self.store, Reader(writer.to_bytes()))
             assert self.store.lost == []
@@ -151,7 +152,7 @@ class Stores:
         after = [seq for seq in seqs if seq >= start]
         found = store.first_at_or_after(start)
         assert (found.seq if found else 0) == (after[0] if after else 0)
-        found = store.next_matching_message(start, wanted.__contains__)
+        found = finish(find_next_message(store, sorted(wanted), start))
         assert (found.seq if found else 0) == next((seq for seq in after if subjects[seq] in wanted), 0)
         inside = [seq for seq in after if seq < end]
         assert [chain.subject for chain in store.subject_chains_between(start, end)] == [
@@ -160,8 +161,9 @@ class Stores:
         between = store.messages_between(start, end, wanted.__contains__)
         assert [each.seq for each in between] == [seq for seq in inside if subjects[seq] in wanted]
         assert store.count_messages_from(start) == len(after)
-        chains = [chain for subject in sorted(wanted) if (chain := store.subjects.get(subject)) is not None]
-        assert store.count_messages_from(start, chains) == len([seq for seq in after if subjects[seq] in wanted])
+        assert finish(count_matching(store, sorted(wanted), start)) == len(
+            [seq for seq in after if subjects[seq] in wanted]
+        )
         count = self.rng.choice([1, 50, 2_000])
         following = incremental.end_seq_for_count(store, start, count)
         part = [seq for seq in after if seq < following]
@@ -192,7 +194,7 @@ def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
     while len(run.held) < 3_000:
         run.append()
     writer = Writer()
-    paging.save_all_and_write_index(run.store, writer)
+    paging.save_all_and_write_index(run.store, writer, finish(paging.encode_subjects(run.store)))
     run.segments.roll_segment(b"")
     assert run.store.pages is not None
     pages = run.store.pages._pages
@@ -210,24 +212,20 @@ def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
 
 @pytest.mark.parametrize("kind", [StorageKind.MEMORY, StorageKind.FILE])
 @pytest.mark.parametrize("seed", range(12))
-def test_incremental_count_is_exact_despite_concurrent_changes(seed: int, kind: StorageKind) -> None:
-    """If messages are added and removed during an incremental count, the total still equals that of a single scan."""
+def test_count_of_matching_messages_is_exact(seed: int, kind: StorageKind) -> None:
+    """After messages are added and removed, a count by pages or by subjects equals that of a plain scan."""
     run = Stores(Random(seed), kind)
     while len(run.held) < 3_000:
         run.append()
     run.settle()
     patterns, seq = run.rng.choice([[b"often"], [b"a", b"b"], [b"only.*"]]), run.rng.choice([2, 700, 2_500])
-    start_registered_count(run.store, [b"b"], 1)  # This tally is for another consumer.
-    tally = start_registered_count(run.store, patterns, seq)
     changes = [run.append, run.append, run.remove, run.settle, run.skip]
     for _ in range(run.rng.randint(0, 6)):
-        incremental.count_next_pages(run.store, tally)
         run.rng.choice([*changes, run.clear] if seed % 4 == 3 else changes)()
     wanted = [
         each for each, kept in run.held.items() if each >= seq and any(matches(p, kept.subject) for p in patterns)
     ]
-    for _ in range(2):  # The second count has no tally to start from.
-        assert count_matching_from(run.store, patterns, seq) == len(wanted)
+    assert finish(count_matching(run.store, patterns, seq)) == len(wanted)
 
 
 def test_memory_of_a_large_purge_is_freed_incrementally() -> None:
@@ -266,12 +264,12 @@ def test_compacted_segment_file_is_deleted() -> None:
     run = Stores(Random(1), StorageKind.FILE)
     while len(run.held) < 3_000:
         run.append()
-    paging.save_all_and_write_index(run.store, Writer())
+    paging.save_all_and_write_index(run.store, Writer(), finish(paging.encode_subjects(run.store)))
     run.segments.roll_segment(b"")
     while compaction.empty_segment(run.store, 1, most=500):
         pass
     for _ in range(3):
-        paging.save_all_and_write_index(run.store, Writer())
+        paging.save_all_and_write_index(run.store, Writer(), finish(paging.encode_subjects(run.store)))
         run.segments.roll_segment(b"")
         run.segments.remove_marked_for_deletion()
     assert run.segments.name(1) not in run.disk.list("s/")

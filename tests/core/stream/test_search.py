@@ -7,11 +7,12 @@ import pytest
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.segments import Segments
-from refjs.core.stream import paging
-from refjs.core.stream.search import count_matching_from, next_matching_message
+from refjs.core.stream import paging, search
+from refjs.core.stream.search import count_matching, find_next_message
 from refjs.core.stream.store import MessageStore
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StorageKind
+from refjs.core.types.steps import finish
 
 
 @pytest.mark.parametrize("patterns", [[b">"], [b"a.*"], [b"a.*.b"], [b"a.>", b"b"]])
@@ -22,9 +23,9 @@ def test_count_and_search_agree_on_subjects_with_empty_tokens(patterns: list[byt
     for subject in (b"a..b", b"a.b", b"b", b"a.b", b"a..b", b"a.x.b"):
         store.append(subject, 0, b"", 0)
     wanted = [each.seq for each in store.messages() if any(matches(pattern, each.subject) for pattern in patterns)]
-    found = next_matching_message(store, patterns, seq)
+    found = finish(find_next_message(store, patterns, seq))
     assert (0 if found is None else found.seq) == next((each for each in wanted if each >= seq), 0)
-    assert count_matching_from(store, patterns, seq) == len([each for each in wanted if each >= seq])
+    assert finish(count_matching(store, patterns, seq)) == len([each for each in wanted if each >= seq])
 
 
 def _on_disk() -> tuple[MessageStore, Segments]:
@@ -50,9 +51,9 @@ def test_rare_subject_is_found_without_matching_every_message(*, is_on_disk: boo
     """A distant match is found by testing each earlier subject once instead of each message."""
     store = _filled(8000, is_on_disk=is_on_disk)
     for seq, expected in ((2, 3000), (3000, 3000), (3001, 6000), (6001, 0)):
-        found = next_matching_message(store, [b"rare.*", b"no.*"], seq)
+        found = finish(find_next_message(store, [b"rare.*", b"no.*"], seq))
         assert (0 if found is None else found.seq) == expected
-        last = next_matching_message(store, [b"rare.5999"], seq)
+        last = finish(find_next_message(store, [b"rare.5999"], seq))
         assert (0 if last is None else last.seq) == (0 if seq > 6000 else 6000)
     asked: list[bytes] = []
 
@@ -60,5 +61,7 @@ def test_rare_subject_is_found_without_matching_every_message(*, is_on_disk: boo
         asked.append(subject)
         return False
 
-    assert store.next_matching_message(2, refuse) is None
-    assert len(asked) <= 2 * len(store.subjects)
+    found, end = search.search_messages(store, refuse, 2)
+    assert found is None
+    assert end >= 500
+    assert len(asked) <= 32 + len(store.subjects)

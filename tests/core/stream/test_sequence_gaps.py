@@ -8,12 +8,13 @@ import pytest
 
 from refjs.core.stream.gaps import SequenceGaps
 from refjs.core.stream.incremental import MissingSeqs
-from refjs.core.stream.search import count_matching_from, first_seq_since_time
+from refjs.core.stream.search import count_matching, first_seq_since_time
 from refjs.core.stream.snapshot import copy_stream
 from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 
 FAR = 10**15
 
@@ -34,7 +35,7 @@ def test_lookups_skip_huge_sequence_gaps() -> None:
     for each in (stream, copy_stream(stream)):
         store = each.store
         assert [first_seq_since_time(store, ts) for ts in (1, 6, FAR + 2)] == [3, FAR, 3 * FAR]
-        assert count_matching_from(store, [b"a"], 6) == 3
+        assert finish(count_matching(store, [b"a"], 6)) == 3
         for seq in (3, 5, FAR):
             message = store.get(seq)
             assert message is not None

@@ -31,6 +31,7 @@ from refjs.core.stream.stream import Stream
 from refjs.core.types.config import Discard, StorageKind, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
 
@@ -50,7 +51,9 @@ def publish(
     """Publish ``size`` bytes with the headers in ``stating``, whose names omit the ``Nats-`` prefix."""
     pairs = [(b"Nats-" + name.encode(), value.encode()) for name, value in (stating or {}).items()]
     block = headers.build(b"", pairs) if pairs else b""
-    return stream.publish(Publish(subject, len(block), block + b"x" * size, at), wanted=True)
+    outcome = stream.publish(Publish(subject, len(block), block + b"x" * size, at), wanted=True)
+    finish(stream.roll_up())
+    return outcome
 
 
 def seqs(stream: Stream) -> list[int]:
@@ -189,6 +192,7 @@ def test_message_without_interest_skips_limit_and_ttl_checks() -> None:
     publish(stream, b"a")
     block = headers.build(b"", [(b"Nats-TTL", b"soon")])
     assert isinstance(stream.publish(Publish(b"a", len(block), block, T0), wanted=False), Skipped)
+    finish(stream.roll_up())
 
 
 @pytest.mark.req("STR-DUP-001")

@@ -19,11 +19,12 @@ from refjs.core.storage.segments import Segments
 from refjs.core.stream import paging
 from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, Skipped, StreamEntry
 from refjs.core.stream.incremental import MissingSeqs
-from refjs.core.stream.search import count_matching_from, last_matching_message, next_matching_message
+from refjs.core.stream.search import count_matching, find_next_message, last_matching_message
 from refjs.core.stream.snapshot import copy_stream, read_stream, write_stream
 from refjs.core.stream.stream import Stream
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.models.reference_bridge import (
     Reply,
@@ -89,6 +90,7 @@ class StreamMachine(RuleBasedStateMachine):
         if isinstance(entry, Publish):
             assert isinstance(copy, Publish)
             outcome = self.stream.publish(entry, wanted=wanted)
+            finish(self.stream.roll_up())
             verdict = to_reference_reply(outcome)
             assert to_reference_reply(self.twin.publish(copy, wanted=wanted)) == verdict
             if isinstance(outcome, Skipped) and outcome.purge is not None:
@@ -220,10 +222,10 @@ class StreamMachine(RuleBasedStateMachine):
             newest = last_matching_message(store, name)
             assert (0 if newest is None else newest.seq) == model.last_seq_on(pattern)
             for seq in range(model.first_seq, model.last_seq + 2):
-                following = next_matching_message(store, [name], seq)
+                following = finish(find_next_message(store, [name], seq))
                 expected = [m.seq for m in found if m.seq >= seq]
                 assert (following.seq if following else 0) == (expected[0] if expected else 0)
-                assert count_matching_from(store, [name], seq) == len(expected)
+                assert finish(count_matching(store, [name], seq)) == len(expected)
 
     @invariant()
     def duplicates_are_known(self) -> None:

@@ -41,7 +41,7 @@ def keys_of(kind: str) -> Keyring:
 
 def lone(disk: MemoryDisk, kind: str, now: Nanos = EPOCH) -> Ask:
     """Start a standalone server on ``disk``, and return a function that sends requests to it."""
-    server = VirtualServer(BrokerOptions(server_name="n1", incremental=True), now=now, disk=disk, keys=keys_of(kind))
+    server = VirtualServer(BrokerOptions(server_name="n1"), now=now, disk=disk, keys=keys_of(kind))
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"headers":true}') + wire.sub(b"answer", b"1"))
     client.receive()
@@ -311,7 +311,7 @@ def write(folder: Path) -> None:
             fill(ask, 1, sweeps=kind == "alone")
             said = told(lone(disks["n1"], kind, EPOCH + 10 * SECOND))
         else:
-            net = cluster(keys=keys_of(kind), compact_entries=25, retain_entries=5, in_parts=True)
+            net = cluster(keys=keys_of(kind), compact_entries=25, retain_entries=5)
             ask = joined(net, SECOND // 1000)
             fill(ask, 3, "memory" if kind.endswith("in-memory") else "file", sweeps=False)
             said = told(ask)

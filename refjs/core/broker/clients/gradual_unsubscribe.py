@@ -19,7 +19,7 @@ _AT_ONCE: Final = 2000
 class GradualUnsubscribe:
     """Removes the subscriptions of a closed connection in batches.
 
-    The first batch of subscriptions is removed immediately. A 1 ns timer triggers each further batch, so that the
+    The first batch of subscriptions is removed immediately. Each further batch has its own turn, so that the
     broker can serve other clients between batches. A message is lost if it is routed to a subscription that is waiting
     to be removed, just like any other message in flight to a disconnected client.
     """
@@ -34,13 +34,13 @@ class GradualUnsubscribe:
         account.remove_subscriptions(subscriptions[:_AT_ONCE])
         if len(subscriptions) > _AT_ONCE:
             self._left.append((account, subscriptions[_AT_ONCE:]))
-            self._engine.timers.set(self._timer, self._engine.now + 1)
+            self._engine.timers.set_for_next_turn(self._timer)
 
-    def _unsubscribe_next_batch(self, now: Nanos) -> None:
+    def _unsubscribe_next_batch(self, _now: Nanos) -> None:
         account, subscriptions = self._left[0]
         account.remove_subscriptions(subscriptions[-_AT_ONCE:])
         del subscriptions[-_AT_ONCE:]
         if not subscriptions:
             self._left.popleft()
         if self._left:
-            self._engine.timers.set(self._timer, now + 1)
+            self._engine.timers.set_for_next_turn(self._timer)

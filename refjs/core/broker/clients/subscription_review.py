@@ -80,15 +80,12 @@ class SubscriptionReviews:
             subscription.rights = rights
 
     def recheck_next_batch(self) -> None:
-        """Recheck one batch of subscriptions against their new permissions.
-
-        If ``Engine.incremental`` is false, all remaining subscriptions are rechecked at once.
-        """
-        left = _PART if self._engine.incremental else _ALL
+        """Recheck one batch of subscriptions against their new permissions."""
+        left = _PART
         while self.waiting and left > 0:
             left -= self._recheck_subscriptions(next(iter(self.waiting)), left) + _CONNECTION
         if self.waiting:
-            self._engine.timers.set(self._timer, self._engine.now + 1)
+            self._engine.timers.set_for_next_turn(self._timer)
 
     def _on_recheck_timer(self, _now: Nanos) -> None:
         self.recheck_next_batch()

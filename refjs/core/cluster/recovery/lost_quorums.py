@@ -135,7 +135,7 @@ class LeaderlessStreams:
 def _make_direct_get_handler(host: StreamHost) -> Receiver:
     def receive(message: Message) -> bool:
         """Serve a direct get. Look up the replica on each call, because installing a snapshot replaces it."""
-        direct = DirectGet(host.engine, host.account, host.replica.stream, host.remove_unreadable_message, host.gate)
+        direct = DirectGet(host, host.account)
         return direct.receive(message)
 
     return receive

@@ -24,11 +24,8 @@ _CHUNK_MIN: Final = 1 << 10
 _CHUNK_MAX: Final = 1 << 20
 _WINDOW: Final = 8 << 20
 _WINDOW_MAX: Final = 32 << 20
-_PER_TURN: Final = 1 << 20
-"""The maximum number of backup bytes that the server sends in one event loop turn."""
-_PART: Final = 1 << 15
-"""The maximum number of backup bytes sent in one event loop turn if the ``incremental`` option is on."""
-
+_PARTS_PER_TURN: Final = 128
+"""Encoding a byte of a backup costs this many times as much as delivering it."""
 _INTEREST_WAIT: Final[Nanos] = 2 * SECOND
 _FLOW_WAIT: Final[Nanos] = 5 * SECOND
 _ID_SIZE: Final = 22
@@ -41,6 +38,7 @@ class BackupSender(Worker):
     def __init__(self, engine: Engine, host: StreamHost, request: SnapshotRequest, client: str) -> None:
         self._engine = engine
         self._account = host.account
+        self._pause = host.pause
         self._lose = host.remove_unreadable_message
         self._advisories: Advisories = host.advisories
         self._label = f"'{host.account.name} > {host.name}'"
@@ -53,7 +51,7 @@ class BackupSender(Worker):
         window = min(request.window_size, _WINDOW_MAX) if request.window_size > 0 else _WINDOW
         self._slots = max(window // self._chunk, 1)
         self._sent = 0
-        self._per_turn = _PART if engine.incremental else _PER_TURN
+        self._per_turn = max(engine.turn.limits.size // _PARTS_PER_TURN, 1)
         self._content = BackupWriter(
             host.replica, host.replica.stream.state(), engine.now, consumers=not request.no_consumers
         )
@@ -94,11 +92,7 @@ class BackupSender(Worker):
     def _on_chunk_ack(self, _message: Message) -> bool:
         self._slots += 1
         # Send chunks only once per event loop turn, even if several acks arrive in the same turn.
-        if self._engine.incremental:
-            self._engine.timers.set(self._timer, self._engine.now + 1)
-        else:
-            self._engine.timers.set(self._timer, None)
-            self._engine.wake(self)
+        self._engine.timers.set_for_next_turn(self._timer)
         return True
 
     def _send_more_or_time_out(self, _now: Nanos) -> None:
@@ -113,6 +107,9 @@ class BackupSender(Worker):
         if self._store.is_gone:
             self._end_with_status("500 stream deleted")
             return
+        if self._pause.is_on:
+            self._engine.timers.set_for_next_turn(self._timer)
+            return
         left = self._per_turn
         while self._slots and left > 0:
             self._read_backup_into_buffer()
@@ -126,8 +123,10 @@ class BackupSender(Worker):
             left -= self._chunk
             self._send_message(self._prefix + b"%d" % self._sent, bytes(self._buffer[: self._chunk]))
             del self._buffer[: self._chunk]
-        wait = _FLOW_WAIT if self._slots == 0 else 1 if self._content.read_error is None else RETRY_INTERVAL
-        self._engine.timers.set(self._timer, self._engine.now + wait)
+        if self._slots and self._content.read_error is None:
+            self._engine.timers.set_for_next_turn(self._timer)
+        else:
+            self._engine.timers.set(self._timer, self._engine.now + (RETRY_INTERVAL if self._slots else _FLOW_WAIT))
 
     def _read_backup_into_buffer(self) -> None:
         """Read backup data until the buffer holds a full chunk or the byte limit for one event loop turn is reached."""

@@ -27,7 +27,6 @@ from refjs.core.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.core.jetstream.api.request import ApiRequest
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams import stream_identity
-from refjs.core.jetstream.streams.incremental import count_pending_incrementally, may_need_incremental_count
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import CreateConsumer, ForConsumer
 from refjs.core.replica.outcomes import GroupOutcome
@@ -140,9 +139,6 @@ class ConsumerApi:
         if stream.replica.stream.config.retention is Retention.WORK_QUEUE:  # The filters must not overlap.
             return True
         limit = self._find_lowest_consumer_limit(stream, config)
-        # The store keeps only a few incremental counts of pending messages, so such counts run one after the other.
-        if limit > 0 and may_need_incremental_count(stream, config):
-            return True
         room = limit - len(stream.replica.consumers) if limit > 0 else _UNLIMITED
         return stream.pending_changes.must_defer_request(config.name or config.durable_name, room)
 
@@ -256,19 +252,13 @@ class ConsumerApi:
             request.answer(answers.consumer(request.kind, info, self._engine.profile), block)
             stream.pending_changes.end(name)
 
-        def propose() -> None:
-            create = CreateConsumer(name, encode_config(config), stream.timestamp())
-            if config.sourcing and name in stream.replica.consumers:
-                stream.propose(create)
-                stream.propose(ForConsumer(name, Reset(0, stream.timestamp())), answer)  # CON-SRC-005
-            else:
-                stream.propose(create, answer)
-
         stream.pending_changes.record_proposed_change(name)
-        if known is None:
-            count_pending_incrementally(stream, config, propose)
+        create = CreateConsumer(name, encode_config(config), stream.timestamp())
+        if config.sourcing and known is not None:
+            stream.propose(create)
+            stream.propose(ForConsumer(name, Reset(0, stream.timestamp())), answer)  # CON-SRC-005
         else:
-            propose()
+            stream.propose(create, answer)
 
     # -- listing --------------------------------------------------------------------------------------------------
 

@@ -7,29 +7,39 @@ steps.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Final, final
+from collections.abc import Callable
+from typing import final
 
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
-from refjs.core.jetstream.api.subject_counts import SubjectCounts
 from refjs.core.stream.incremental import MissingSeqs
 from refjs.core.stream.message_index import ROWS
+from refjs.core.stream.store import MessageStore
 from refjs.core.types.json_text import encode_int_map
+from refjs.core.types.steps import CHUNK, Steps, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Subject
 
-_SUBJECTS: Final = 1024
-"""The number of subjects to encode in one step."""
-_AT_ONCE: Final = 4096
-"""The number of subjects to sort or deleted sequences to list in one event loop turn.
 
-Encoding one subject as JSON costs as much of this budget as sorting two subjects.
-"""
+@final
+class SubjectCounts:
+    """The subjects that matched a pattern at one instant, and the number of messages on each (STR-INF-004)."""
+
+    def __init__(self) -> None:
+        self.subjects: list[Subject] = []
+        self.numbers: list[int] = []
+
+    def collect(self, store: MessageStore, pattern: Subject) -> Steps[None]:
+        """Add the subjects of ``store`` that match ``pattern``. The store must not change meanwhile."""
+        chains = store.subjects.values
+        for chunk in store.subjects.scan(pattern):
+            self.subjects += chunk
+            self.numbers += [chains[subject].count for subject in chunk]
+            yield 2
 
 
 @final
 class InfoDetails:
-    """An incremental encoder for one page of subject counts and the list of deleted sequences.
+    """An encoder for one page of subject counts and the list of deleted sequences. The stream may change meanwhile.
 
     When encoding is complete, the ``reply`` callback receives the subject counts and the deleted sequences as JSON.
     """
@@ -43,47 +53,41 @@ class InfoDetails:
         reply: Callable[[str, str], None],
     ) -> None:
         self._engine = engine
-        self._reply = reply
-        self._subjects: list[str] = []
-        self._deleted: list[str] = []
-        # The caller has already collected the subjects, which counts toward the work budget of the first event loop
-        # turn.
-        self._spent = 0 if subjects is None else len(subjects)
-        self._parts = self._encode_subjects_and_deleted(subjects, shown, missing)
-        self._timer = Timer(self._resume_encoding_on_timer)
+        self._steps = _encode_and_reply(subjects, shown, missing, reply)
+        self._timer = Timer(self.continue_encoding)
 
-    def continue_encoding(self) -> None:
-        """Encode until the work budget of this event loop turn is used up, and reply when encoding is complete."""
-        while (cost := next(self._parts, None)) is not None:
-            self._spent += cost
-            if self._spent >= _AT_ONCE and self._engine.incremental:
-                self._spent = 0
-                self._engine.timers.set(self._timer, self._engine.now + 1)
-                return
-        self._reply(",".join(self._subjects), ",".join(self._deleted))
+    def continue_encoding(self, _now: Nanos) -> None:
+        """Encode for one turn, and reply when encoding is complete."""
+        if not self._engine.turn.advance(self._steps):
+            self._engine.timers.set_for_next_turn(self._timer)
 
-    def _resume_encoding_on_timer(self, _now: Nanos) -> None:
-        self.continue_encoding()
 
-    def _encode_subjects_and_deleted(
-        self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None
-    ) -> Iterator[int]:
-        """Encode the subject counts and the deleted sequences in steps, yielding the amount of work in each step."""
-        if subjects is not None:
-            yield 0
-            yield from subjects.sort_incrementally(shown.stop)
-            yield from self._encode_subject_counts(subjects.ordered[shown.start : shown.stop], subjects.counts)
-        for seqs in () if missing is None else missing.iter_batches():
-            if seqs:
-                self._deleted.append(",".join([str(seq) for seq in seqs]))
-            yield ROWS
+def _encode_and_reply(
+    subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None, reply: Callable[[str, str], None]
+) -> Steps[None]:
+    counts = "" if subjects is None else (yield from _encode_subject_counts(subjects, shown))
+    deleted: list[str] = []
+    for seqs in () if missing is None else missing.iter_batches():
+        if seqs:
+            deleted.append(",".join([str(seq) for seq in seqs]))
+        yield ROWS // 4
+    reply(counts, ",".join(deleted))
 
-    def _encode_subject_counts(self, ordered: list[Subject], counts: dict[Subject, int]) -> Iterator[int]:
-        # If a subject is not valid UTF-8, sort the subjects by their decoded text.
-        if "\ufffd" in b"\n".join(ordered).decode(errors="replace"):
-            renamed = {each.decode(errors="replace").encode(): counts[each] for each in ordered}
-            ordered, counts = sorted(renamed), renamed
-        for start in range(0, len(ordered), _SUBJECTS):
-            part = ordered[start : start + _SUBJECTS]
-            self._subjects.append(encode_int_map({each.decode(): counts[each] for each in part})[1:-1])
-            yield 2 * len(part)
+
+def _encode_subject_counts(found: SubjectCounts, shown: range) -> Steps[str]:
+    counts: dict[Subject, int] = {}
+    for pairs in split_into_chunks(zip(found.subjects, found.numbers, strict=True)):
+        counts.update(pairs)
+        yield 2
+    ordered = (yield from sort_in_steps(found.subjects, shown.stop))[shown.start : shown.stop]
+    if "\ufffd" in b"\n".join(ordered).decode(errors="replace"):  # Invalid UTF-8 is sorted by its decoded text.
+        renamed: dict[Subject, int] = {}
+        for subject in ordered:
+            renamed[subject.decode(errors="replace").encode()] = counts[subject]
+            yield 1
+        ordered, counts = (yield from sort_in_steps(list(renamed))), renamed
+    parts: list[str] = []
+    for chunk in split_into_chunks(ordered):
+        parts.append(encode_int_map({each.decode(): counts[each] for each in chunk})[1:-1])
+        yield CHUNK // 2
+    return ",".join(parts)

@@ -9,6 +9,7 @@ from refjs.core.api_json import answers
 from refjs.core.api_json.fields import is_empty_request
 from refjs.core.api_json.stream_config_request import decode_stream_config
 from refjs.core.api_json.stream_requests import (
+    MessageGetRequest,
     StreamInfoRequest,
     decode_message_delete,
     decode_message_get,
@@ -21,13 +22,12 @@ from refjs.core.engine.engine import Engine
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api.account_streams import AccountStreams
-from refjs.core.jetstream.api.info_details import InfoDetails
+from refjs.core.jetstream.api.info_details import InfoDetails, SubjectCounts
 from refjs.core.jetstream.api.leader_info import ITEM, consumers_over_limits_query, query_stream_leaders
 from refjs.core.jetstream.api.metadata_log import MetadataLog
 from refjs.core.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.core.jetstream.api.request import ApiRequest
 from refjs.core.jetstream.api.stream_moves import check_move_or_scale
-from refjs.core.jetstream.api.subject_counts import SubjectCounts
 from refjs.core.jetstream.disk_space import has_room_for_secure_delete
 from refjs.core.jetstream.streams.incremental import purge_stream
 from refjs.core.jetstream.streams.stream_host import StreamHost
@@ -38,11 +38,12 @@ from refjs.core.stream import config as rules
 from refjs.core.stream.entries import DeleteMessage, Purge, Refused, Removed
 from refjs.core.stream.incremental import MissingSeqs
 from refjs.core.stream.origin_rules import check_filters
-from refjs.core.stream.search import select
+from refjs.core.stream.search import select_in_steps
 from refjs.core.types.config import ConsumerLimits, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.records import StreamInfo, StreamState
 from refjs.core.types.rules_level import RULES_6
+from refjs.core.types.steps import Steps
 
 SUBJECTS_PAGE: Final = 100_000
 
@@ -296,13 +297,18 @@ class StreamApi:
             request.reply_with_error(asked)
             return
         host = request.require_stream()
-        if host is None:
-            return
+        if host is not None:
+            host.pause.read(self._answer_stream_info(request, host, asked))
+
+    def _answer_stream_info(self, request: ApiRequest, host: StreamHost, asked: StreamInfoRequest) -> Steps[None]:
+        order, client, options = self._streams.request_order, request.client, self._engine.options
+        has_details = bool(asked.subjects_filter) or asked.deleted_details
+        if has_details:
+            order.hold_requests(client)
         info = host.info()
-        page, subjects = _select_subject_page(host, asked) if asked.subjects_filter else (answers.NO_PAGE, None)
+        page, subjects = yield from _select_subject_page(host, asked)
         if not self._engine.cluster_view.is_standalone:  # nats-server reports alternates only in a cluster.
             info.alternates = self._streams.stream_and_mirror_names(info.config.name)
-        order, client, options = self._streams.request_order, request.client, self._engine.options
 
         def reply_with_info(subjects: str, deleted: str) -> None:
             info.state.subjects, info.state.deleted = subjects, deleted
@@ -314,10 +320,9 @@ class StreamApi:
         if subjects is None and not asked.deleted_details:
             reply_with_info("", "")
             return
-        order.hold_requests(client)
         missing = MissingSeqs(host.replica.stream.store) if asked.deleted_details else None
         shown = range(asked.offset, asked.offset + SUBJECTS_PAGE)
-        InfoDetails(self._engine, subjects, shown, missing, reply_with_info).continue_encoding()
+        InfoDetails(self._engine, subjects, shown, missing, reply_with_info).continue_encoding(self._engine.now)
 
     # -- messages -------------------------------------------------------------------------------------------------
 
@@ -346,11 +351,15 @@ class StreamApi:
             request.reply_with_error(asked)
             return
         host = request.require_stream()
-        if host is None:
-            return
+        if host is not None:
+            host.pause.read(self._answer_message_get(request, host, asked))
+
+    def _answer_message_get(self, request: ApiRequest, host: StreamHost, asked: MessageGetRequest) -> Steps[None]:
         last_of, next_of = asked.last_by_subj.encode(), asked.next_by_subj.encode()
         try:
-            message = select(host.replica.stream.store, asked.seq, last_of, next_of, asked.start_time)
+            message = yield from select_in_steps(
+                host.replica.stream.store, asked.seq, last_of, next_of, asked.start_time
+            )
             loss = None if message is None else message.find_loss()
         except UnreadableMessage as error:
             self._engine.hooks.await_message(error)
@@ -404,13 +413,17 @@ class StreamApi:
         host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=not asked.no_erase, rules=RULES_6), answer)
 
 
-def _select_subject_page(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:
+def _select_subject_page(
+    host: StreamHost, asked: StreamInfoRequest
+) -> Steps[tuple[answers.Page, SubjectCounts | None]]:
     """Return the paging fields of a STREAM.INFO response and the subjects that match the request's filter.
 
     The subjects are None if the requested page is empty (STR-INF-004).
     """
-    subjects = SubjectCounts(host.replica.stream.store, asked.subjects_filter.encode())
-    if not len(subjects):
+    found = SubjectCounts()
+    if asked.subjects_filter:
+        yield from found.collect(host.replica.stream.store, asked.subjects_filter.encode())
+    if not found.subjects:
         return answers.NO_PAGE, None
-    page = answers.Page(len(subjects), asked.offset, SUBJECTS_PAGE)
-    return page, subjects if asked.offset < len(subjects) else None
+    page = answers.Page(len(found.subjects), asked.offset, SUBJECTS_PAGE)
+    return page, found if asked.offset < page.total else None

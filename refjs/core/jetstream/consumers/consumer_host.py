@@ -56,6 +56,7 @@ from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.body_store import LostBodyError
+from refjs.core.stream.search import PAGE_WORK
 from refjs.core.types.config import AckPolicy, ReplayPolicy
 from refjs.core.types.message import LostMessage, Message, StoredMessage
 from refjs.core.types.records import ConsumerInfo, GroupInfo
@@ -191,6 +192,11 @@ class ConsumerHost(Worker):
         """Whether the next search that finds no message may advance a consumer that has not delivered anything yet
         (CON-POS-014). The flag is set again for each new pull request or subscriber.
         """
+        self._unmatched: tuple[Seq, Seq] = (0, 0)
+        self._unmatched_revision = 0
+        """The range that a long search has found to hold no matching message, and the consumer's revision then."""
+        self._awaits_gate = False
+        self._on_drained: Callable[[], None] = self.wake
         self._max_ack_pending = 0
         """The last known ``max_ack_pending``, which is used to detect an update of the limit."""
         self._time_passes = False  # Whether an AdvanceTime entry is proposed but not committed yet.
@@ -471,7 +477,10 @@ class ConsumerHost(Worker):
             self._searches = True
             return
         if self.group.gate.end and self._is_held_by_removal():
-            return  # The gate wakes this consumer when it opens.
+            if not self._awaits_gate:
+                self._awaits_gate = True
+                self.group.gate.defer_read(self._wake_after_gate)
+            return
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_interest(self.engine.now, heard=self.service.active())
         if self._in_flight is None:
@@ -485,6 +494,10 @@ class ConsumerHost(Worker):
             self._propose_deliveries(decision)
         self._set_timer()
 
+    def _wake_after_gate(self) -> None:
+        self._awaits_gate = False
+        self.wake()
+
     def _is_timer_due(self) -> bool:
         """Return whether the deadline of this host's timer has been reached."""
         return self._timer.deadline is not None and self._timer.deadline <= self.engine.now
@@ -497,7 +510,20 @@ class ConsumerHost(Worker):
         if repeats:
             self.sent.drop_stale_repeats()
         order = DeliveryOrder(self.consumer, store, self.engine.now, self._pace, repeats or None)
+        order.limits = self.engine.turn.limits
+        if self._unmatched_revision == self.consumer.revision:
+            order.unmatched = self._unmatched
+        if self.engine.outputs.full:
+            order.is_blocked = partial(self.engine.outputs.is_blocked, self.account)
         decision = self.service.decide(order)
+        if order.awaits_drain:
+            self.engine.outputs.call_when_drained(self._on_drained)
+        work = len(decision.messages) + len(order.exhausted)
+        if order.is_searching:
+            self._unmatched, self._unmatched_revision = order.unmatched, self.consumer.revision
+            work += PAGE_WORK
+        if work:
+            self.engine.turn.spend(work, order.size)
         self._changes.clear_events(store.last_seq)
         return decision
 
@@ -520,7 +546,10 @@ class ConsumerHost(Worker):
             self._propose(self._make_deliver_entry([message.seq for message in decision.messages], order.repeated))
         else:
             self._send_post_delivery_statuses(decision)
-            self._skip_filtered_messages(order.scanned, dismissed=decision.dismissed)
+            if order.is_searching:
+                self.wake()
+            else:
+                self._skip_filtered_messages(order.scanned, dismissed=decision.dismissed)
         if decision.put_back:
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
 
@@ -546,7 +575,9 @@ class ConsumerHost(Worker):
         due = self._next_advance_time_deadline()
         if due is not None and due <= self.engine.now:
             self._time_passes = True
-            self._propose(AdvanceTime(self.engine.now))
+            self._propose(
+                AdvanceTime(self.consumer.pending.limit_expiry(self.engine.now, self.engine.turn.limits.work))
+            )
 
     def _next_advance_time_deadline(self) -> Nanos | None:
         """Return when the consumer next needs an ``AdvanceTime`` log entry.
@@ -572,6 +603,7 @@ class ConsumerHost(Worker):
         retries = self._changes.record_applied_entry(self.consumer, entry, outcome, requeued)
         if isinstance(entry, AdvanceTime):
             self._time_passes = False
+            self.engine.turn.spend(outcome.requeued + len(outcome.exhausted))
             for seq in abandoned:
                 self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
         elif isinstance(entry, Reset):
@@ -660,7 +692,6 @@ class ConsumerHost(Worker):
                 self.engine.router.observer.on_consumer_inactive(self.account.name, self.group.name, self.consumer)
             self.delete()
         else:
-            self.service.on_new_turn()
             self.wake()
 
     def _update_and_check_inactivity(self, now: Nanos) -> bool:

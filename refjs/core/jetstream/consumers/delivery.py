@@ -15,7 +15,7 @@ from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.consumer.entries import AdvanceTime, ConsumerEntry, Deliver, Nak
 from refjs.core.consumer.request_queue import PullRequest
 from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.core.stream.search import next_matching_message
+from refjs.core.stream.search import search_next_page
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import Message, StoredMessage
 from refjs.core.types.records import PinnedClient
@@ -98,7 +98,8 @@ class Changes:
         """Return whether a pull request or matching message has arrived, or a delivery may be unblocked."""
         if self.request_joined or self.retry:
             return True
-        return next_matching_message(store, consumer.filters, self.last_seq + 1) is not None
+        message, unsearched = search_next_page(store, consumer.filters, self.last_seq + 1)
+        return message is not None or (unsearched <= store.last_seq and consumer.num_pending > 0)
 
 
 def _was_at_max_ack_pending(consumer: Consumer, freed: int) -> bool:
@@ -185,9 +186,6 @@ class DeliveryService(ABC):
     def is_yielding(self) -> bool:
         """Return whether the consumer has more messages to send but must first yield to other work."""
         return False
-
-    def on_new_turn(self) -> None:  # noqa: B027 - only push consumers yield
-        """Record that a new turn of the event loop has begun."""
 
     @abstractmethod
     def give_back(self, decision: Decision, position: int) -> None:

@@ -6,17 +6,18 @@ selected messages as one ``Deliver`` log entry.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, final
 
 from refjs.core.consumer.consumer import Consumer
+from refjs.core.engine.turn import DEFAULT_LIMITS
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.runs import list_run, read_run_bodies
-from refjs.core.stream.search import next_matching_message
+from refjs.core.stream.search import search_next_page
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import AckPolicy
 from refjs.core.types.message import LostMessage, StoredMessage
-from refjs.core.types.units import MILLISECOND, Nanos, Seq
+from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 
 _GAP_MIN: Final[Nanos] = MILLISECOND
 """A consumer that replays messages at their original speed does not delay a message if the interval since the previous
@@ -82,7 +83,7 @@ class ReplayPace:
 class DeliveryOrder:
     """A cursor over the messages that a consumer can deliver now. The cursor is empty while the consumer is paused."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - one statement per attribute
         self,
         consumer: Consumer,
         store: MessageStore,
@@ -119,6 +120,18 @@ class DeliveryOrder:
         self.read_error: UnreadableMessage | None = None
         """The failed read at which the cursor has stopped."""
         self._new_before_read = 0
+        self.limits = DEFAULT_LIMITS
+        """The limits of a turn, which also bound one batch."""
+        self.is_blocked: Callable[[Subject], bool] | None = None
+        """Returns whether the subscribers of a subject have no room. It is None while every connection has."""
+        self.awaits_drain = False
+        """Whether a message is left for a subject that ``is_blocked``."""
+        self.size = 0
+        """The bytes of the bodies in the batch."""
+        self.unmatched: tuple[Seq, Seq] = (0, 0)
+        """A range of sequences without a matching message. A search skips it, and extends it if it has to stop."""
+        self.is_searching = False
+        """Whether the search for the next matching message has stopped early, and must continue in another pass."""
         self.scanned: Seq = 0
         """The stream sequence up to which the search for new matching messages has progressed."""
         self.exhausted: list[Seq] = []
@@ -166,7 +179,7 @@ class DeliveryOrder:
         """
         makes_room = bool(self.exhausted) and not self.unserved_redelivery_seq()
         is_paced = self._pace is not None and self._pace.next_at is not None
-        return makes_room or is_paced or self.read_error is not None
+        return makes_room or is_paced or self.is_searching or self.read_error is not None
 
     def is_at_max_ack_pending(self) -> bool:
         """Return whether ``max_ack_pending`` blocks the delivery of new messages (CON-DLV-007)."""
@@ -178,6 +191,7 @@ class DeliveryOrder:
 
     def take(self) -> None:
         """Add the message that ``peek`` returned to the batch."""
+        self.size += 0 if self._candidate is None else self._candidate.size
         if self._is_new and self._pace is not None and self._candidate is not None:
             self._pace.sent(self._candidate, self.consumer.num_pending - self._new)
         if self._repeats is None:
@@ -210,6 +224,7 @@ class DeliveryOrder:
         if messages:
             self._seq, self.scanned = messages[-1].seq + 1, messages[-1].seq - 1
             self._new += len(messages)
+            self.size += sum([message.size for message in messages])
             self._taken += len(messages)
         else:  # Large or unreadable messages would make every further attempt a waste.
             self._takes_runs = False
@@ -250,6 +265,9 @@ class DeliveryOrder:
                 continue
             if self.consumer.is_exhausted(seq):
                 self.exhausted.append(seq)
+                if len(self.exhausted) >= self.limits.share(4):  # Their log entries cause the next pass.
+                    self._due, self._is_delayed = iter(()), True
+                    break
                 continue
             message = self.store.get(seq)
             if message is not None:
@@ -261,8 +279,7 @@ class DeliveryOrder:
             return None
         message = self._pop_next_last_per_subject()
         if message is None:
-            message = next_matching_message(self.store, self.consumer.filters, self._seq)
-            self.scanned = self.store.last_seq if message is None else message.seq - 1
+            message = self._search_next_match()
             if message is None:
                 return None
             self._seq = message.seq + 1
@@ -270,6 +287,19 @@ class DeliveryOrder:
             self._is_delayed = True
             return None
         self._new += 1
+        return message
+
+    def _search_next_match(self) -> StoredMessage | None:
+        store, (start, end) = self.store, self.unmatched
+        if self.is_searching:
+            return None
+        if self.consumer.num_pending <= self._new:
+            self.scanned = store.last_seq
+            return None
+        message, end = search_next_page(store, self.consumer.filters, end if start <= self._seq < end else self._seq)
+        self.scanned = (end if message is None else message.seq) - 1
+        if message is None and end <= store.last_seq:
+            self.is_searching, self.unmatched = True, (self._seq, end)
         return message
 
     def _pop_next_last_per_subject(self) -> StoredMessage | None:

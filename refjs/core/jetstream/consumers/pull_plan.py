@@ -8,6 +8,7 @@ pull rules, and ``tests/core/jetstream/test_pull_plan.py`` compares the two impl
 - A paused consumer delivers no messages (CON-PAU-002).
 - Redeliveries come before new messages. ``max_ack_pending`` blocks only new messages (see ``delivery_order``).
 - Pull requests are served round-robin, or in the order of the priority policy (CON-PUL-012, CON-PRI).
+- A pull request loses its turn while the write buffer of its connection is full.
 - A pull request is dropped if its inbox has no subscriber (CON-PUL-013) or if its pin ID is outdated.
 - If a message exceeds a request's ``max_bytes``, that request ends and the next request is tried (CON-PUL-009).
 - If no request can take a redelivery, the message moves to the back of the redelivery queue (CON-DLV-010). The
@@ -35,7 +36,6 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import Nanos, Subject
 from refjs.core.wire import headers
 
-_BATCH_MAX: Final = 1000
 _FEW_REQUESTS: Final = 16
 """A run of messages checks every waiting request, so runs are not used with more requests than this."""
 
@@ -111,7 +111,11 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
             _end_no_wait_requests(decision, order, waiting, changes)
         if (changes.request_due or changes.request_joined) and _must_drop_no_interest_requests(order.consumer, queue):
             waiting.drop_requests_without_interest()
-        if order.unserved_redelivery_seq() and _should_requeue_redelivery(decision, order, queue, changes):
+        if (
+            order.unserved_redelivery_seq()
+            and not order.awaits_drain
+            and _should_requeue_redelivery(decision, order, queue, changes)
+        ):
             decision.put_back = order.unserved_redelivery_seq()
     return decision
 
@@ -133,20 +137,24 @@ def _must_wait_for_next_attempt(order: DeliveryOrder, waiting: Waiting, changes:
 def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
     """Assign messages to the waiting pull requests in turn.
 
-    Return False if the maximum number of deliveries for one log entry was reached while more messages could be
-    assigned.
+    Return False if the limits of a turn or a full connection have left messages that could be assigned.
     """
     queue, groups = waiting.queue, waiting.groups
     heard: PullRequest | None = None
-    tries_runs = groups is None
+    tries_runs, skipped = groups is None, 0
     while True:
         message = order.peek() if len(queue) else None
         request = None if message is None else _drop_stale_pulls_and_peek_next(decision, order, waiting, heard)
         if message is None or request is None:
             return True
-        if len(decision.messages) == _BATCH_MAX:
+        if len(decision.messages) >= order.limits.work or order.size >= order.limits.size:
             return False
-        heard = request
+        if order.is_blocked is not None and order.is_blocked(request.reply):
+            order.awaits_drain, skipped = True, skipped + 1
+            if skipped >= len(queue) or not queue.skip_next_request():
+                return False
+            continue
+        heard, skipped = request, 0
         size = _size(message, order, waiting) if request.bytes_left >= 0 else 0
         if 0 <= request.bytes_left < size:
             queue.drop_over_byte_limit(request)
@@ -174,15 +182,17 @@ def _serve_run(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bo
 
     The last message of a request is left to ``_serve``, which ends the request.
     """
-    most, queue = min(order.max_run_length(), _BATCH_MAX - len(decision.messages)), waiting.queue
-    if not most:
+    most, queue = min(order.max_run_length(), order.limits.work - len(decision.messages)), waiting.queue
+    if not most or order.size >= order.limits.size:
         return True
     requests = queue.all() if len(queue) <= _FEW_REQUESTS else []
     if not requests or not all(each.bytes_left < 0 and waiting.listens(each.reply) for each in requests):
         return False
+    if order.is_blocked is not None and any(order.is_blocked(each.reply) for each in requests):
+        return False
     most = min(most, (min([each.batch for each in requests]) - 1) * len(requests))
     if most >= RUN_MIN:
-        messages = order.take_run(most)
+        messages = order.take_run(most, order.limits.size - order.size)
         served = queue.serve_in_turn(len(messages))
         decision.messages += messages
         decision.targets += [each.reply for each in served]

@@ -23,14 +23,7 @@ from refjs.core.types.message import Message, StoredMessage
 from refjs.core.types.units import SECOND, Nanos, Subject
 from refjs.core.wire import headers
 
-_BATCH_MAX: Final = 256
-_BATCH_BYTES: Final = 1 << 20
-_TURN_MAX: Final = 1024
-_TURN_BYTES: Final = 4 << 20
-"""The maximum number of messages and bytes that a push consumer sends in one event loop turn.
-
-Without these limits, a consumer with a large backlog would block all other clients.
-"""
+_BATCHES_PER_TURN: Final = 4
 _BITS: Final = 8
 _BURST_ENDS_AFTER: Final = SECOND
 
@@ -59,9 +52,6 @@ class PushDelivery(DeliveryService):
         self._had_no_subscriber = False
         """Whether the deliver subject had no subscriber when the consumer last tried to deliver messages."""
         self._more = False
-        self._sent = 0
-        self._sent_bytes = 0
-        """The number of bytes that the consumer has sent in the current event loop turn."""
         self._largest = largest
         """The maximum message size in bytes, which is also the burst size of the rate limit (CON-PSH-006)."""
         self._paid_at: Nanos = 0
@@ -93,20 +83,22 @@ class PushDelivery(DeliveryService):
                 self._burst_ends_at = 0
         size, room = 0, None if self._flow_control is None else self._flow_control.remaining_window()
         rate_limit = self._consumer.config.rate_limit_bps
-        while (room is None or size < room) and self._next_at <= self._engine.now:
+        count_max, size_max = order.limits.share(_BATCHES_PER_TURN), order.limits.size // _BATCHES_PER_TURN
+        order.awaits_drain = order.is_blocked is not None and order.is_blocked(target)
+        while (room is None or size < room) and self._next_at <= self._engine.now and not order.awaits_drain:
             message = order.peek()
             if message is None or (
                 rate_limit and not self._try_consume_rate_limit_tokens(len(message.body), rate_limit)
             ):
                 break
-            if len(decision.messages) == _BATCH_MAX or size > _BATCH_BYTES:
+            if len(decision.messages) == count_max or size > size_max:
                 self._more = True
                 break
             order.take()
             decision.messages.append(message)
             size += delivered_size(message)
-            most = 0 if rate_limit else min(order.max_run_length(), _BATCH_MAX - len(decision.messages))
-            left = (_BATCH_BYTES if room is None else min(room, _BATCH_BYTES)) - size
+            most = 0 if rate_limit else min(order.max_run_length(), count_max - len(decision.messages))
+            left = (size_max if room is None else min(room, size_max)) - size
             if most and left > 0:
                 run = order.take_run(most, left, ACK_SUBJECT_TYPICAL)
                 decision.messages += run
@@ -115,9 +107,6 @@ class PushDelivery(DeliveryService):
         if not decision.messages:
             self._request_ack_for_burst()
             self._send_heartbeat_if_idle(target)
-        if self._more:
-            self._sent += len(decision.messages)
-            self._sent_bytes += size
         return decision
 
     def _try_consume_rate_limit_tokens(self, size: int, rate_limit: int) -> bool:
@@ -136,11 +125,7 @@ class PushDelivery(DeliveryService):
 
     def is_yielding(self) -> bool:
         # A consumer that feeds a mirror or source sends only one batch of messages per event loop turn.
-        is_copied = self._consumer.config.sourcing
-        return self._more and (is_copied or self._sent >= _TURN_MAX or self._sent_bytes >= _TURN_BYTES)
-
-    def on_new_turn(self) -> None:
-        self._sent = self._sent_bytes = 0
+        return self._more and self._consumer.config.sourcing
 
     def _skip_missed_heartbeats(self) -> None:
         """Skip the heartbeats that were due while the deliver subject had no subscriber (CON-PSH-003).

@@ -96,7 +96,7 @@ class SentDeliveries:
         waiting = self._find_first_repeat()
         last = self._consumer.delivered.consumer_seq if waiting is None else waiting.consumer_seq - 1
         self._batches.append((receipt, last))
-        self._engine.receipts.add(receipt, self._engine.now)
+        self._engine.receipts.add(receipt)
 
     def _find_first_repeat(self) -> Delivery | None:
         while self._repeats:

@@ -2,30 +2,29 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Receiver, Subscription
 from refjs.core.api_json.delivery_requests import DirectGetRequest, decode_direct_get, decode_direct_get_by_subject
-from refjs.core.engine.engine import Engine
-from refjs.core.engine.read_gate import ReadGate
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
 from refjs.core.storage.body_store import UnreadableMessage
-from refjs.core.stream.search import count_messages_for_get, first_seq_since_time, next_message_for_get, select
-from refjs.core.stream.stream import Stream
-from refjs.core.types.message import LostMessage, Message, StoredMessage
+from refjs.core.stream.search import count_matching, find_next_for_get, first_seq_since_time, select, select_in_steps
+from refjs.core.subject.grammar import has_wildcards
+from refjs.core.types.message import Message, StoredMessage
+from refjs.core.types.steps import Steps
 from refjs.core.types.time_text import format_time
-from refjs.core.types.units import Nanos, Seq, Subject
+from refjs.core.types.units import Seq, Subject
 from refjs.core.wire import headers
+
+if TYPE_CHECKING:
+    from refjs.core.jetstream.streams.stream_pause import PausedStream
 
 _TOKENS: Final = 5
 _SUBJECTS_MAX: Final = 1024
 _BYTES_MAX: Final = 64 << 20
-_TURN_BYTES: Final = 8 << 20
 
 
 _READERS: Final = b"_sys_"
@@ -39,23 +38,31 @@ def direct_get_subscriptions(stream: str, receive: Receiver) -> list[Subscriptio
 
 
 @final
+class _Batch:
+    """The progress of a response with several messages (STR-DIR-009). It has at least one, whatever the limits are."""
+
+    def __init__(self, request: DirectGetRequest, pending: int) -> None:
+        self.request = request
+        self.pending = pending
+        self.left = request.batch if request.batch > 0 else pending
+        self.room = request.max_bytes or _BYTES_MAX
+        self.last: Seq = 0
+
+    def has_room(self) -> bool:
+        return not self.last or (self.left > 0 and self.room > 0)
+
+
+@final
 class DirectGet:
     """The handler for one stream's direct get requests."""
 
-    def __init__(
-        self, engine: Engine, account: Account, stream: Stream, lose: Callable[[LostMessage], None], gate: ReadGate
-    ) -> None:
-        """Serve reads from ``stream``, calling ``lose`` for each message that cannot be read from disk."""
-        self._engine = engine
+    def __init__(self, host: PausedStream, account: Account) -> None:
+        self._engine = host.engine
         self._account = account
-        self._stream = stream
-        self._lose = lose
-        self._gate = gate
-        self._waiting: deque[tuple[Subject, DirectGetRequest]] = deque()
-        self._timer = Timer(self._serve_queued_requests)
-        self._turn: Nanos = 0
-        self._turn_bytes = 0
-        """The number of message bytes sent in multi-message responses during the current event loop turn."""
+        self._stream = host.replica.stream
+        self._lose = host.remove_unreadable_message
+        self._gate = host.gate
+        self._pause = host.pause
 
     def receive(self, message: Message) -> bool:
         """Handle a request on ``$JS.API.DIRECT.GET.<stream>[.<subject>]``."""
@@ -75,31 +82,42 @@ class DirectGet:
         return True
 
     def _answer_request(self, reply: Subject, request: DirectGetRequest) -> None:
+        last_of, is_multiple = _encode_subject(request.last_by_subj), bool(request.multi_last or request.batch)
         if request.refusal:
             self._send_status(reply, request.refusal.encode(), [])
-        elif request.multi_last or request.batch:
-            if self._turn != self._engine.now:
-                self._turn, self._turn_bytes = self._engine.now, 0
-            # Queue the direct get request until the responses to earlier requests have been sent.
-            if self._waiting or self._turn_bytes >= _TURN_BYTES:
-                self._waiting.append((reply, request))
-                self._engine.timers.set(self._timer, self._engine.now + 1)
-            else:
-                self._answer_batch_or_multi_last(reply, request)
+        elif self._pause.is_on or (is_multiple and self._gate.end):
+            self._defer_request(reply, request)
+        elif is_multiple or request.next_by_subj or has_wildcards(last_of):
+            self._pause.read(self._search_and_answer(reply, request))
         else:
-            last_of, next_of = _encode_subject(request.last_by_subj), _encode_subject(request.next_by_subj)
             try:
-                message = select(self._stream.store, request.seq, last_of, next_of, request.start_time)
-                if message is None:
-                    self._send_status(reply, b"404 Message Not Found", [])
-                elif message.seq < self._gate.end:
-                    self._defer_request(reply, request)
-                elif self._report_if_message_lost(message):
-                    self._send_status(reply, b"500 Message Lost", [])
-                else:
-                    self._send_message(reply, message, request, [])
+                self._answer_with(reply, request, select(self._stream.store, request.seq, last_of, request.start_time))
             except UnreadableMessage as error:
                 self._report_read_error(reply, error)
+
+    def _search_and_answer(self, reply: Subject, request: DirectGetRequest) -> Steps[None]:
+        store = self._stream.store
+        last_of, next_of = _encode_subject(request.last_by_subj), _encode_subject(request.next_by_subj)
+        try:
+            if request.multi_last:
+                yield from self._answer_multi_last(reply, request)
+            elif request.batch:
+                yield from self._answer_batch(reply, request)
+            else:
+                message = yield from select_in_steps(store, request.seq, last_of, next_of, request.start_time)
+                self._answer_with(reply, request, message)
+        except UnreadableMessage as error:
+            self._report_read_error(reply, error)
+
+    def _answer_with(self, reply: Subject, request: DirectGetRequest, message: StoredMessage | None) -> None:
+        if message is None:
+            self._send_status(reply, b"404 Message Not Found", [])
+        elif self._gate.end and self._gate.may_remove(message.seq):
+            self._defer_request(reply, request)
+        elif self._report_if_message_lost(message):
+            self._send_status(reply, b"500 Message Lost", [])
+        else:
+            self._send_message(reply, message, request, [])
 
     def _defer_request(self, reply: Subject, request: DirectGetRequest) -> None:
         self._gate.defer_read(partial(self._retry_request, reply, request, self._gate.abandoned))
@@ -110,113 +128,108 @@ class DirectGet:
         else:  # This replica may hold the result of half a removal.
             self._send_status(reply, b"409 Leadership Change", [])
 
-    def _answer_batch_or_multi_last(self, reply: Subject, request: DirectGetRequest) -> None:
-        try:
-            if self._gate.end:
-                self._defer_request(reply, request)
-            elif request.multi_last:
-                self._answer_multi_last(reply, request)
-            else:
-                self._answer_batch(reply, request)
-        except UnreadableMessage as error:
-            self._report_read_error(reply, error)
-
     def _report_read_error(self, reply: Subject, error: UnreadableMessage) -> None:
         """End a response with an error, so that the client does not take the message for a deleted one."""
         self._engine.hooks.await_message(error)
         self._send_status(reply, b"500 Message Unreadable", [])
 
-    def _serve_queued_requests(self, now: Nanos) -> None:
-        """Serve queued direct get requests until the byte limit for one event loop turn is reached.
-
-        A queued request is skipped if its reply subject no longer has a subscriber.
-        """
-        self._turn, self._turn_bytes = now, 0
-        if self._stream.store.is_gone:
-            self._waiting.clear()
-        while self._waiting and self._turn_bytes < _TURN_BYTES:
-            reply, request = self._waiting.popleft()
-            if self._account.has_interest(reply):
-                self._answer_batch_or_multi_last(reply, request)
-        if self._waiting:
-            self._engine.timers.set(self._timer, now + 1)
-
     # -- batches --------------------------------------------------------------------------------------------------
 
-    def _answer_batch(self, reply: Subject, request: DirectGetRequest) -> None:
+    def _answer_batch(self, reply: Subject, request: DirectGetRequest) -> Steps[None]:
         """Reply with a batch of messages, starting at the requested sequence or time (STR-DIR-006)."""
         store = self._stream.store
         start = request.seq if request.start_time is None else first_seq_since_time(store, request.start_time)
         patterns = [_encode_subject(request.next_by_subj)] if request.next_by_subj else []
-        pending = count_messages_for_get(store, patterns, start)
+        pending = yield from count_matching(store, patterns, start, for_get=True)
         if pending == 0 and request.batch > 0:
             self._send_status(reply, b"404 Message Not Found", [])
+        else:
+            self._continue_batch(
+                reply, self._stream_batch(reply, request, patterns, start, pending), self._gate.abandoned
+            )
+
+    def _stream_batch(
+        self, reply: Subject, request: DirectGetRequest, patterns: list[Subject], seq: Seq, pending: int
+    ) -> Steps[None]:
+        """Send the messages from ``seq``. The stream may change between them, but later messages are left out."""
+        batch, end = _Batch(request, pending), self._stream.store.last_seq
+        while request.batch > 0 and batch.has_room() and seq <= end:
+            message = yield from find_next_for_get(self._stream.store, patterns, seq)
+            if message is None or message.seq > end:
+                break
+            seq = message.seq + 1
+            yield self._send_in_batch(reply, batch, message)
+        self._send_status(reply, b"204 EOB", _pending_and_last_seq_headers(batch.pending, batch.last))
+
+    def _continue_batch(self, reply: Subject, steps: Steps[None], abandoned: int, *, is_first: bool = True) -> None:
+        """Send one turn's worth of a batch. A slow client delays only its own batch."""
+        engine, again = self._engine, partial(self._continue_batch, reply, steps, abandoned, is_first=False)
+        if self._stream.store.is_gone:
             return
-        messages = self._iter_matching_messages(patterns, start) if request.batch > 0 else iter([])
-        self._send_batch(reply, request, messages, pending, [])
+        if abandoned != self._gate.abandoned:
+            self._send_status(reply, b"409 Leadership Change", [])
+        elif self._gate.end:
+            self._gate.defer_read(again)
+        elif engine.outputs.is_blocked(self._account, reply):
+            engine.outputs.call_when_drained(again)
+        elif is_first or self._account.has_interest(reply):
+            try:
+                if engine.turn.is_spent or not engine.turn.advance(steps):
+                    engine.timers.set_for_next_turn(Timer(lambda _now: again()))
+            except UnreadableMessage as error:
+                self._report_read_error(reply, error)
 
-    def _iter_matching_messages(self, patterns: list[Subject], start: Seq) -> Iterator[StoredMessage]:
-        message = next_message_for_get(self._stream.store, patterns, start)
-        while message is not None:
-            yield message
-            message = next_message_for_get(self._stream.store, patterns, message.seq + 1)
-
-    def _answer_multi_last(self, reply: Subject, request: DirectGetRequest) -> None:
-        """Reply with the last message on each matching subject (STR-DIR-010)."""
+    def _answer_multi_last(self, reply: Subject, request: DirectGetRequest) -> Steps[None]:
+        """Reply with the last message on each matching subject at one instant (STR-DIR-010)."""
         store = self._stream.store
         limit = request.up_to_seq or store.last_seq
         if request.up_to_time is not None:
             limit = first_seq_since_time(store, request.up_to_time) - 1
-        found = self._find_last_message_per_subject([_encode_subject(pattern) for pattern in request.multi_last], limit)
+        found = yield from self._find_last_message_per_subject(
+            [_encode_subject(pattern) for pattern in request.multi_last], limit
+        )
         if not found:
             self._send_status(reply, b"404 No Results", [])
         elif len(found) > _SUBJECTS_MAX:
             self._send_status(reply, b"413 Too Many Results", [])
         else:
-            skipped = sum(1 for message in found if message.seq < request.seq)
-            up_to = [(b"Nats-UpTo-Sequence", b"%d" % limit)]
+            seqs = [seq for seq in found if seq >= request.seq]
             request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
-            self._send_batch(reply, request, iter(found[skipped:]), len(found) - skipped, up_to)
+            batch = _Batch(request, len(seqs))
+            for seq in seqs:
+                if batch.has_room():
+                    yield self._send_in_batch(reply, batch, store.get_existing_message(seq))
+            up_to = [(b"Nats-UpTo-Sequence", b"%d" % limit)]
+            self._send_status(reply, b"204 EOB", _pending_and_last_seq_headers(batch.pending, batch.last) + up_to)
 
-    def _find_last_message_per_subject(self, patterns: list[Subject], limit: Seq) -> list[StoredMessage]:
-        found: dict[Seq, StoredMessage] = {}
+    def _find_last_message_per_subject(self, patterns: list[Subject], limit: Seq) -> Steps[list[Seq]]:
+        store, found = self._stream.store, set[Seq]()
         for pattern in dict.fromkeys(patterns):
-            for _, chain in self._stream.store.subjects.items_matching(pattern):
-                message: StoredMessage | None = chain.newest
-                while message is not None and message.seq > limit:
-                    message = self._stream.store.previous_on_subject(message)
-                if message is not None:
-                    found[message.seq] = message
+            for chunk in store.subjects.scan(pattern):
+                for chain in [store.subjects.values[subject] for subject in chunk]:
+                    message: StoredMessage | None = chain.newest if chain.oldest_seq <= limit else None
+                    while message is not None and message.seq > limit:
+                        message = store.previous_on_subject(message)
+                        yield 1
+                    if message is not None:
+                        found.add(message.seq)
                 # Too many subjects match and the request will be rejected, so stop collecting messages.
                 if len(found) > _SUBJECTS_MAX:
-                    return list(found.values())
-        return [found[seq] for seq in sorted(found)]
+                    return list(found)
+                yield 1 + len(chunk)
+        return sorted(found)
 
-    def _send_batch(
-        self,
-        reply: Subject,
-        request: DirectGetRequest,
-        messages: Iterator[StoredMessage],
-        pending: int,
-        end: list[tuple[bytes, bytes]],
-    ) -> None:
-        """Send messages up to the requested limits, followed by an end-of-batch status message (STR-DIR-009)."""
-        left = request.batch if request.batch > 0 else pending
-        room = request.max_bytes or _BYTES_MAX
-        last: Seq = 0
-        for message in messages:
-            # If the request sets ``no_hdr``, sent messages do not reduce the reported number of pending messages.
-            pending -= 0 if request.no_hdr else 1
-            if self._report_if_message_lost(message):
-                continue
-            self._send_message(reply, message, request, _pending_and_last_seq_headers(pending, last))
-            last = message.seq
-            left -= 1
-            room -= len(message.subject) + len(message.body)
-            self._turn_bytes += len(message.body)
-            if left <= 0 or room <= 0:
-                break
-        self._send_status(reply, b"204 EOB", _pending_and_last_seq_headers(pending, last) + end)
+    def _send_in_batch(self, reply: Subject, batch: _Batch, message: StoredMessage) -> int:
+        """Send the next message of a batch, and return the work that it counts as."""
+        # If the request sets ``no_hdr``, sent messages do not reduce the reported number of pending messages.
+        batch.pending -= 0 if batch.request.no_hdr else 1
+        if not self._report_if_message_lost(message):
+            self._send_message(reply, message, batch.request, _pending_and_last_seq_headers(batch.pending, batch.last))
+            batch.last = message.seq
+            batch.left -= 1
+            batch.room -= len(message.subject) + message.size
+        limits = self._engine.turn.limits
+        return 2 + message.size * limits.work // limits.size
 
     def _report_if_message_lost(self, message: StoredMessage) -> bool:
         loss = message.find_loss()

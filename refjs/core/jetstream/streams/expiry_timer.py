@@ -33,7 +33,7 @@ class ExpiryTimer:
         """Start to expire messages. Readers wait until those that expired without a leader have been removed."""
         self._is_running = True
         engine, stream = self._host.engine, self._host.replica.stream
-        deadline = stream.next_deadline() if engine.incremental else None
+        deadline = stream.next_deadline()
         if deadline is not None and deadline <= engine.now:
             self._hold_readers(engine.now, stream.store.last_seq + 1)
             engine.timers.set(self.timer, engine.now)
@@ -59,8 +59,9 @@ class ExpiryTimer:
         """
         deadline = None
         if self._unfinished and not self.is_proposed:
-            deadline = self._host.engine.now + 1
-        elif self._is_running and not self.is_proposed:
+            self._host.engine.timers.set_for_next_turn(self.timer)
+            return
+        if self._is_running and not self.is_proposed:
             deadline, pending = self._host.replica.stream.next_deadline(), self.timer.deadline
             if deadline is not None:
                 deadline = max(deadline, self._checked_at + _PACE)
@@ -86,6 +87,9 @@ class ExpiryTimer:
     def _propose_expiry(self, now: Nanos) -> None:
         # A check keeps its time during all steps. Otherwise, a fast publisher could keep it from ever finishing.
         host, until = self._host, self._unfinished or now
+        if host.pause.is_on:
+            host.engine.timers.set_for_next_turn(self.timer)
+            return
         # While a reader waits for all gates, the checks of busy streams must not take turns to keep one closed.
         if not (host.gate.is_urgent if self._unfinished else host.engine.gates.waiting):
             until = next_expire_timestamp(host, until)

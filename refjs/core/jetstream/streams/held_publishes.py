@@ -16,6 +16,8 @@ from refjs.core.types.message import Message
 _HELD_MAX: Final = 4096
 _HELD_BYTES_MAX: Final = 32 << 20
 """If more publishes or bytes wait, the removal skips its remaining steps. No message is dropped."""
+_OVERHEAD: Final = 1024
+"""The bytes that a waiting publish counts in addition to its body."""
 _ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
 _COMMIT: Final = b"Nats-Batch-Commit"
 
@@ -31,6 +33,7 @@ class HeldPublishes:
         self._bytes = 0
         self._awaited = host.gate
         self._is_releasing = False
+        self._persists: Callable[[], bool] = self._is_congested
 
     def hold_if_needed(self, message: Message) -> bool:
         """Return whether ``message`` must wait. If so, it is passed to ``receive`` after the removal."""
@@ -40,9 +43,15 @@ class HeldPublishes:
         if not self.messages and not self._await_gate(message):
             return False
         self.messages.append(message)
-        self._bytes += len(message.body)
+        self._bytes += len(message.body) + _OVERHEAD
         self._limit_backlog()
+        if self._is_congested():
+            self._host.engine.router.congestion.persists = self._persists
         return True
+
+    def _is_congested(self) -> bool:
+        """Return whether the embedder should stop reading from the publishers until the stream's pause has ended."""
+        return self._host.pause.is_on and self._bytes > _HELD_BYTES_MAX // 8
 
     def forget(self) -> None:
         """Discard the messages, because this server no longer leads the stream."""
@@ -52,6 +61,7 @@ class HeldPublishes:
     def _limit_backlog(self) -> None:
         if self._awaited.end and (len(self.messages) > _HELD_MAX or self._bytes > _HELD_BYTES_MAX):
             self._awaited.is_urgent = True
+            self._awaited.is_overfull |= self._bytes > _HELD_BYTES_MAX
 
     def _await_gate(self, message: Message) -> bool:
         """Return whether ``message`` must wait for a removal. If so, release the held messages after that removal."""
@@ -64,7 +74,7 @@ class HeldPublishes:
     def _find_gate(self, message: Message) -> ReadGate | None:
         host, block = self._host, message.headers()
         config, is_commit = host.replica.stream.config, _COMMIT in block  # A commit also checks the earlier messages.
-        if host.gate.end and (is_commit or _ON_SUBJECT in block or _checks_stored_messages(config)):
+        if host.gate.end and (host.pause.is_on or is_commit or _ON_SUBJECT in block or _checks_stored_messages(config)):
             return host.gate
         if not host.quota.bounds_bytes:
             return None
@@ -79,7 +89,7 @@ class HeldPublishes:
         engine = self._host.engine
         while self.messages and not self._await_gate(self.messages[0]):
             message = self.messages.popleft()
-            self._bytes -= len(message.body)
+            self._bytes -= len(message.body) + _OVERHEAD
             self._is_releasing = True
             try:
                 self._receive(message)

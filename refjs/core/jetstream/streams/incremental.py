@@ -1,74 +1,67 @@
-"""Incremental work on a stream's leader: large removals and counts, done in short steps.
+"""Large removals on a stream's leader, during which the stream still accepts publishes.
 
-A server handles one event at a time, so removing a million messages with one log entry would block every client.
-The leader therefore removes most of the messages in advance, one step per event loop turn, and proposes the requested
-entry last. The final log entry removes the few remaining messages and produces the response (docs/decisions/0030).
+A single log entry that removes a million messages would pause the stream for seconds (``stream_pause``). The leader
+therefore removes most of the messages in advance, one step per turn, and proposes the requested entry last. That entry
+removes the few remaining messages and produces the response (docs/decisions/0030).
 
 =============================  =========================================  ==================
 request                        steps                                      last entry
 =============================  =========================================  ==================
 purge                          ``PurgeRange``                             ``Purge``
+delete a consumer              ``ReleaseForConsumer``                     ``DeleteConsumer``
 lower a limit                  ``TrimRange``, ``TrimPerSubject``          ``Adopt``
 change to interest retention   ``RemoveUnneeded``                         ``Adopt``
-delete a consumer              ``ReleaseForConsumer``                     ``DeleteConsumer``
 expire messages                ``Expire`` with an earlier timestamp       ``Expire``
-create a filtered consumer     a ``Tally``, which needs no log entry      ``CreateConsumer``
 =============================  =========================================  ==================
 
-Each removal step is a log entry, so the replicas agree after every step.  A crash between two steps leaves the
-removal incomplete, but never removes a message that should be retained. If the ``incremental`` option is off or few
-messages are affected, the leader proposes the requested entry directly. Readers wait at the stream's ``ReadGate`` from
-the first step until the last entry has been applied.
+Each step is a log entry, so the replicas agree after every step. Readers wait at the stream's ``ReadGate`` from the
+first step until the last entry has been applied. If the leader stops in between, the next one finishes the removal
+first. It finds a purge or a deletion in a ``BeginRemoval`` entry, an update in the metadata, and an expiry by the time.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from heapq import heapify, heappop, heapreplace, nlargest
-from typing import Final, assert_never, final
+from functools import partial
+from heapq import heapify, heappop, heappush, heappushpop, heapreplace
+from typing import Final, final
 
-from refjs.core.consumer.consumer import patterns_of
-from refjs.core.engine.engine import Engine
 from refjs.core.engine.read_gate import PURGE, UPDATE
-from refjs.core.engine.timers import Timer
+from refjs.core.engine.timers import FAR, Timer
 from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
-from refjs.core.jetstream.streams.group_restore import RestoringGroup
-from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
+from refjs.core.jetstream.streams.stream_pause import PausedStream
+from refjs.core.replica.entries import (
+    BeginRemoval,
+    DeleteConsumer,
+    GroupEntry,
+    LongRemoval,
+    ReleaseForConsumer,
+    RemoveUnneeded,
+)
 from refjs.core.replica.outcomes import GroupOutcome
-from refjs.core.replica.replica import Replica
 from refjs.core.replica.retention import find_unneeded_messages, is_change_to_interest
-from refjs.core.replica.start_position import start_seq
 from refjs.core.stream.entries import Purge, PurgeRange, Removed, TrimPerSubject, TrimRange
-from refjs.core.stream.incremental import count_next_pages, end_seq_for_count
-from refjs.core.stream.incremental_state import Tally
+from refjs.core.stream.incremental import end_seq_for_count
 from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
-from refjs.core.stream.search import is_count_expensive, start_registered_count
 from refjs.core.stream.store import MessageStore, stored_size_for_length
-from refjs.core.subject.grammar import has_no_empty_tokens
-from refjs.core.types.config import ConsumerConfig, DeliverPolicy, Retention, StreamConfig
+from refjs.core.types.config import Retention, StreamConfig
+from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
 
-PART: Final = 512
-"""The number of messages that one step of an incremental removal examines."""
-_DENSE_PART: Final = 192
-"""The number of messages that one step of an incremental removal examines if most of them are being removed.
-
-Only a standalone server reduces the size of a removal step, because in a cluster every additional step must wait for
-replication.
-"""
-FEW: Final = 2048
-"""The maximum number of messages to remove with a single log entry instead of incrementally."""
-_STARTS_INSIDE: Final = (DeliverPolicy.BY_START_SEQUENCE, DeliverPolicy.BY_START_TIME)
 _EVERY_SUBJECT: Final = frozenset({b"", b">"})
 
 
-class SweptStream(RestoringGroup):
-    """The operations that incremental removals and counts need from a stream's host."""
+class SweptStream(PausedStream):
+    """The operations that large removals need from a stream's host."""
 
-    engine: Engine
-    leading: bool
     quota: AccountQuota
+
+
+def _count_few(stream: SweptStream) -> int:
+    """Return the most messages that one log entry removes."""
+    return 2 * stream.engine.turn.limits.work
 
 
 @final
@@ -79,7 +72,7 @@ class Sweep:
     how many more messages may be removed. The ``finish`` callback receives the number of removed messages. The removal
     stops before the sequence ``end``, or at the current end of the stream if ``end`` is 0. Each step closes the
     stream's gate under the name ``removal``, and the caller opens it after the last entry. That entry removes whatever
-    is left, so the steps end early if the gate is urgent. Clear ``has_last_entry`` if there is no such entry.
+    is left, so the steps end early if the gate is urgent.
     """
 
     def __init__(
@@ -100,21 +93,28 @@ class Sweep:
         last_seq = stream.replica.stream.store.last_seq
         self._end = min(end, last_seq + 1) if end else last_seq + 1
         self._count = 0
-        self._dense_part = _DENSE_PART if stream.engine.cluster_view.is_standalone else PART
+        self._abandoned = stream.gate.abandoned
+        limits = stream.engine.turn.limits
+        self._sparse_part = limits.share(2)
+        self._dense_part = limits.share(6 if stream.engine.cluster_view.is_standalone else 2)
+        """The messages per step if most of them are removed. In a cluster, each step waits for replication."""
         self._part = self._dense_part
         self._span = 0
         """The number of sequences that the previous removal step covered."""
         self._timer = Timer(self.propose_next_removal)
-        self.has_last_entry = True
 
     def propose_next_removal(self, _now: Nanos) -> None:
         """Propose the next removal step, unless this server no longer leads the stream."""
         stream, store = self._stream, self._stream.replica.stream.store
-        if not stream.leading:
+        if not stream.leading or stream.gate.abandoned != self._abandoned:
+            return
+        if stream.pause.is_on:
+            stream.gate.close(self._removal, self._end)
+            stream.pause.defer(lambda: self.propose_next_removal(stream.engine.now))
             return
         first, left = store.first_at_or_after(self._next), self._left()
         start = self._end if first is None else first.seq
-        if start >= self._end or left <= 0 or (stream.gate.is_urgent and self.has_last_entry):
+        if start >= self._end or left <= 0 or stream.gate.is_urgent:
             self._finish(self._count)
             return
         self._next = min(end_seq_for_count(store, start, min(left, self._part)), self._end)
@@ -127,48 +127,78 @@ class Sweep:
             self._count += outcome.count
             # Adjust the size of the next removal step only if this step covered enough sequences to be representative.
             # A step can be short because it ended at a page boundary of the message store.
-            if self._span >= _DENSE_PART:
-                self._part = self._dense_part if 2 * outcome.count >= _DENSE_PART else PART
-            self._stream.engine.timers.set(self._timer, self._stream.engine.now + 1)
+            if self._span >= self._dense_part:
+                self._part = self._dense_part if 2 * outcome.count >= self._dense_part else self._sparse_part
+            self._stream.engine.timers.set_for_next_turn(self._timer)
         # The stream rejected this removal step, so stop early. The final log entry will fail with the same error.
         else:
             self._finish(self._count)
 
 
 def purge_stream(stream: SweptStream, entry: Purge, answer: Answer) -> None:
-    """Purge a stream, incrementally if the purge removes many messages.
+    """Purge a stream, in steps if the purge removes many messages. ``answer`` receives their total number."""
+    stream.pause.read(_plan_purge(stream, entry, answer))
 
-    The ``answer`` callback receives the total number of removed messages.
-    """
-    store = stream.replica.stream.store
-    is_filtered = entry.subject not in _EVERY_SUBJECT
-    if stream.engine.incremental and is_filtered and not entry.seq and 0 < entry.keep <= FEW:
-        entry = _convert_purge_keep_to_seq(store, entry)
-    at_once = not stream.engine.incremental or stream.replica.stream.is_emptied_by_purge(entry)
-    if at_once or _should_purge_in_one_entry(store, entry):
+
+def _plan_purge(stream: SweptStream, entry: Purge, answer: Answer) -> Steps[None]:
+    store, few = stream.replica.stream.store, _count_few(stream)
+    if entry.subject not in _EVERY_SUBJECT and not entry.seq and 0 < entry.keep <= few:
+        entry = yield from _convert_purge_keep_to_seq(store, entry)
+    is_single = stream.replica.stream.is_emptied_by_purge(entry) or not _can_resume_removals(stream)
+    if is_single or (yield from _should_purge_in_one_entry(store, entry, few)):
         stream.propose(entry, answer)
         return
-
     # Messages that are published after the purge starts are not removed.
-    end = entry.seq if entry.seq or entry.keep else store.last_seq + 1
+    last = Purge(
+        entry.subject, entry.seq if entry.seq or entry.keep else store.last_seq + 1, entry.keep, entry.timestamp
+    )
+    stream.propose(BeginRemoval(last))
+    _sweep_purge(stream, last, answer)
+
+
+def _can_resume_removals(stream: SweptStream) -> bool:
+    """Return whether every replica can read ``BeginRemoval``. Without it, steps could leave half of a removal."""
+    return stream.engine.cluster_view.rules >= RULES_11
+
+
+def _sweep_purge(stream: SweptStream, last: Purge, answer: Answer) -> None:
+    store = stream.replica.stream.store
 
     def finish(count: int) -> None:
         def notify(outcome: GroupOutcome) -> None:
             stream.gate.open(PURGE)
             answer(Removed(outcome.count + count) if isinstance(outcome, Removed) else outcome)
 
-        stream.propose(Purge(entry.subject, end, entry.keep, stream.timestamp()), notify)
+        stream.propose(last, notify)
 
     def make(start: Seq, end: Seq) -> GroupEntry:
-        return PurgeRange(entry.subject, start, end, stream.timestamp())
+        return PurgeRange(last.subject, start, end, stream.timestamp())
 
-    sweep = Sweep(stream, PURGE, make, lambda: len(store) - entry.keep, finish, entry.seq)
-    sweep.propose_next_removal(stream.engine.now)
+    stream.gate.close(PURGE, min(last.seq or FAR, store.last_seq + 1))
+    Sweep(stream, PURGE, make, lambda: len(store) - last.keep, finish, last.seq).propose_next_removal(stream.engine.now)
 
 
-def _convert_purge_keep_to_seq(store: MessageStore, entry: Purge) -> Purge:
+def resume_removal(stream: SweptStream, last: LongRemoval, delete: Callable[[str], None]) -> None:
+    """Finish a removal that an earlier leader has begun. ``delete`` deletes a consumer as a request would."""
+    if isinstance(last, Purge):
+        _sweep_purge(stream, last, lambda _outcome: None)
+    elif isinstance(last, RemoveUnneeded):
+        _sweep_unneeded(stream, last)
+    elif last.name in stream.replica.consumers:
+        stream.gate.close(_name_deletion(last.name), stream.replica.stream.store.last_seq + 1)
+        delete(last.name)
+
+
+def _convert_purge_keep_to_seq(store: MessageStore, entry: Purge) -> Steps[Purge]:
     """Convert a filtered purge with ``keep`` into an equivalent purge that stops at the oldest retained message."""
-    newest = nlargest(entry.keep, [chain.newest_seq for _, chain in store.subjects.items_matching(entry.subject)])
+    newest: list[Seq] = []
+    for chunk in store.subjects.scan(entry.subject):
+        for subject in chunk:
+            if len(newest) < entry.keep:
+                heappush(newest, store.subjects.values[subject].newest_seq)
+            else:
+                heappushpop(newest, store.subjects.values[subject].newest_seq)
+        yield 4
     ahead, seq = [-each for each in newest], 0
     heapify(ahead)
     for _ in range(entry.keep):
@@ -180,10 +210,11 @@ def _convert_purge_keep_to_seq(store: MessageStore, entry: Purge) -> Purge:
             heappop(ahead)
         else:
             heapreplace(ahead, -older.seq)
+        yield 4
     return Purge(entry.subject, seq, 0, entry.timestamp) if seq else entry
 
 
-def _should_purge_in_one_entry(store: MessageStore, entry: Purge) -> bool:
+def _should_purge_in_one_entry(store: MessageStore, entry: Purge, few: int) -> Steps[bool]:
     """Return whether a purge should use a single log entry instead of removing messages in steps.
 
     A small purge uses a single log entry. A purge that combines ``keep`` with a subject filter or a sequence also uses
@@ -192,22 +223,24 @@ def _should_purge_in_one_entry(store: MessageStore, entry: Purge) -> bool:
     if entry.keep and (entry.seq or entry.subject not in _EVERY_SUBJECT):
         return True
     if entry.subject in _EVERY_SUBJECT:
-        return len(store) - entry.keep <= FEW or 0 < entry.seq < store.first_seq + FEW
+        return len(store) - entry.keep <= few or 0 < entry.seq < store.first_seq + few
     count = 0
-    for _, chain in store.subjects.items_matching(entry.subject):
-        count += chain.count
-        if count > FEW:
+    for chunk in store.subjects.scan(entry.subject):
+        count += sum([store.subjects.values[subject].count for subject in chunk])
+        if count > few:
             return False
+        yield 1
     return True
 
 
 def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
-    """Delete a consumer.
+    """Delete a consumer. If an interest stream keeps many messages only for it, they are removed in steps first."""
+    stream.pause.read(_plan_consumer_deletion(stream, name, answer))
 
-    If an interest stream retains many messages only for the deleted consumer, the leader first removes those messages
-    in small steps.
-    """
-    replica, removal = stream.replica, f"delete {name}"
+
+def _plan_consumer_deletion(stream: SweptStream, name: str, answer: Answer) -> Steps[None]:
+    replica, removal, few = stream.replica, _name_deletion(name), _count_few(stream)
+    store = replica.stream.store
 
     def notify(outcome: GroupOutcome) -> None:
         stream.gate.open(removal)
@@ -219,32 +252,34 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
     def make(start: Seq, end: Seq) -> GroupEntry:
         return ReleaseForConsumer(name, start, end)
 
-    def sweep_after(outcome: GroupOutcome) -> None:
-        answer(outcome)
-        store = replica.stream.store
-        sweep = Sweep(stream, removal, RemoveUnneeded, lambda: len(store), lambda _: stream.gate.open(removal))
-        sweep.has_last_entry = False
-        sweep.propose_next_removal(stream.engine.now)
-
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1
-    may_be_large = stream.engine.incremental and is_shared and len(replica.stream.store) > FEW
-    if is_shared and _would_lose_empty_tokens(replica, name):
-        stream.propose(DeleteConsumer(name, keeps_messages=True), sweep_after)
-    elif may_be_large and len(find_unneeded_messages(replica.stream, replica.without(name), FEW)) > FEW:
-        Sweep(stream, removal, make, lambda: len(replica.stream.store), finish).propose_next_removal(stream.engine.now)
+    if is_shared and store.subjects.odd and not replica.has_other_filters(name):
+        # A plain ``DeleteConsumer`` would ignore the others' interest in a subject with an empty token (STR-TRF-006).
+        last = RemoveUnneeded(1, store.last_seq + 1)
+        if _can_resume_removals(stream):
+            stream.propose(BeginRemoval(last))
+        stream.propose(DeleteConsumer(name, keeps_messages=True), notify)
+        _sweep_unneeded(stream, last)
+        return
+    may_be_large = is_shared and len(store) > few and _can_resume_removals(stream)
+    if may_be_large and len((yield from find_unneeded_messages(replica.stream, replica.without(name), few))) > few:
+        stream.propose(BeginRemoval(DeleteConsumer(name)))
+        Sweep(stream, removal, make, lambda: len(store), finish).propose_next_removal(stream.engine.now)
     else:
         finish(0)
 
 
-def _would_lose_empty_tokens(replica: Replica, name: str) -> bool:
-    """Return whether a plain ``DeleteConsumer`` would remove messages that the other consumers need (STR-TRF-006).
+def _name_deletion(consumer: str) -> str:
+    return f"delete {consumer}"
 
-    If none of them has a filter, that entry ignores their interest in a subject with an empty token. Stored logs are
-    replayed by that rule, so the leader avoids the entry instead.
-    """
-    if any(each.filters for each in replica.consumers.values() if each.name != name):
-        return False
-    return not all(has_no_empty_tokens(chain.subject) for chain in replica.stream.store.subjects.values.values())
+
+def _sweep_unneeded(stream: SweptStream, last: RemoveUnneeded) -> None:
+    store, removal = stream.replica.stream.store, f"unneeded {last.end}"
+
+    def finish(_count: int) -> None:
+        stream.propose(last, lambda _outcome: stream.gate.open(removal))
+
+    Sweep(stream, removal, RemoveUnneeded, lambda: len(store), finish, last.end).propose_next_removal(stream.engine.now)
 
 
 def next_expire_timestamp(swept: SweptStream, now: Nanos) -> Nanos:
@@ -255,11 +290,10 @@ def next_expire_timestamp(swept: SweptStream, now: Nanos) -> Nanos:
     """
     stream = swept.replica.stream
     config, store, deadline = stream.config, stream.store, stream.next_deadline()
-    if not swept.engine.incremental:
+    if len(store) <= _count_few(swept) or not config.max_age or config.subject_delete_marker_ttl or deadline is None:
         return now
-    if len(store) <= FEW or not config.max_age or config.subject_delete_marker_ttl or deadline is None:
-        return now
-    message = store.first_at_or_after(end_seq_for_count(store, max(stream.expiry.aged, store.first_seq), PART))
+    start, part = max(stream.expiry.aged, store.first_seq), swept.engine.turn.limits.share(2)
+    message = store.first_at_or_after(end_seq_for_count(store, start, part))
     return now if message is None else min(max(message.ts + config.max_age, deadline), now)
 
 
@@ -268,53 +302,29 @@ def trim_before_update(stream: SweptStream, config: StreamConfig, finish: Callab
 
     The ``finish`` callback proposes the stream update.
     """
-    if stream.engine.incremental:
-        _trim_to_limits(stream, config, list(ENFORCEMENT_ORDER), finish)
-    else:
-        finish()
+    stream.pause.read(_trim_to_limits(stream, config, list(ENFORCEMENT_ORDER), finish))
 
 
-def _trim_to_limits(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]) -> None:
-    """Remove messages in steps to satisfy each new stream limit, and then the new retention policy.
+def _trim_to_limits(
+    stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]
+) -> Steps[None]:
+    """Start the steps for the first of ``limits`` that many messages exceed. Without any, call ``finish``.
 
-    The limits are enforced in the same order that ``Replica`` uses when it applies a stream update.
+    The limits are enforced in the same order that ``Replica`` uses for a stream update, and the retention policy last.
     """
-    if not limits:
-        _trim_for_interest_retention(stream, config, finish)
-        return
-    limit, store = limits[0], stream.replica.stream.store
-
-    def make(start: Seq, end: Seq) -> GroupEntry:
-        if limit is Limit.PER_SUBJECT:
-            return TrimPerSubject(start, end, config.max_msgs_per_subject, stream.timestamp())
-        return TrimRange(start, end, stream.timestamp())
-
-    def left() -> int:  # Messages that exceed the per-subject limit can be anywhere in the stream.
-        return len(store) if limit is Limit.PER_SUBJECT else _count_messages_over_limit(stream, config, limit, PART)
-
-    def next_limit(_count: int) -> None:
-        _trim_to_limits(stream, config, limits[1:], finish)
-
-    if (
-        is_enforced(limit, stream.replica.stream.config, config)
-        and _count_messages_over_limit(stream, config, limit, FEW + 1) > FEW
-    ):
-        Sweep(stream, UPDATE, make, left, next_limit).propose_next_removal(stream.engine.now)
-    else:
-        next_limit(0)
-
-
-def _trim_for_interest_retention(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
-    """Before a change to interest retention, incrementally remove a large backlog that no consumer needs."""
-    replica, store = stream.replica, stream.replica.stream.store
-    changes = is_change_to_interest(replica.stream.config.retention, config.retention)
-    if (
-        changes
-        and len(
-            find_unneeded_messages(replica.stream, replica.consumers_for_subject, FEW, unwanted=not replica.consumers)
+    replica, few = stream.replica, _count_few(stream)
+    store, before = replica.stream.store, replica.stream.config
+    for at, limit in enumerate(limits):
+        if is_enforced(limit, before, config) and (yield from _has_many_over_limit(stream, config, limit)):
+            _sweep_limit(stream, config, limit, partial(_trim_to_limits, stream, config, limits[at + 1 :], finish))
+            return
+    is_many = False
+    if is_change_to_interest(before.retention, config.retention):
+        search = find_unneeded_messages(
+            replica.stream, replica.consumers_for_subject, few, unwanted=not replica.consumers
         )
-        > FEW
-    ):
+        is_many = len((yield from search)) > few
+    if is_many:
         Sweep(stream, UPDATE, RemoveUnneeded, lambda: len(store), lambda _count: finish()).propose_next_removal(
             stream.engine.now
         )
@@ -322,19 +332,39 @@ def _trim_for_interest_retention(stream: SweptStream, config: StreamConfig, fini
         finish()
 
 
-def _count_messages_over_limit(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) -> int:
-    """Return the number of messages that exceed ``limit`` under ``config``; counting may stop at ``most``."""
+def _sweep_limit(stream: SweptStream, config: StreamConfig, limit: Limit, rest: Callable[[], Steps[None]]) -> None:
     store = stream.replica.stream.store
-    match limit:
-        case Limit.SIZE:
-            return _count_over_size_limits(store, config)
-        case Limit.PER_SUBJECT:
-            allowed = config.max_msgs_per_subject
-            return sum([chain.count - allowed for chain in store.subjects.values.values() if chain.count > allowed])
-        case Limit.AGE:
-            return _count_over_max_age(stream, config, most)
-        case _:
-            assert_never(limit)
+
+    def make(start: Seq, end: Seq) -> GroupEntry:
+        if limit is Limit.PER_SUBJECT:
+            return TrimPerSubject(start, end, config.max_msgs_per_subject, stream.timestamp())
+        return TrimRange(start, end, stream.timestamp())
+
+    def left() -> int:  # Messages that exceed the per-subject limit can be anywhere in the stream.
+        most = stream.engine.turn.limits.share(2)
+        return len(store) if limit is Limit.PER_SUBJECT else _count_oldest_over_limit(stream, config, limit, most)
+
+    Sweep(stream, UPDATE, make, left, lambda _count: stream.pause.read(rest())).propose_next_removal(stream.engine.now)
+
+
+def _has_many_over_limit(stream: SweptStream, config: StreamConfig, limit: Limit) -> Steps[bool]:
+    """Return whether more messages exceed ``limit`` under ``config`` than one entry should remove."""
+    few, count, allowed = _count_few(stream), 0, config.max_msgs_per_subject
+    if limit is not Limit.PER_SUBJECT:
+        return _count_oldest_over_limit(stream, config, limit, few + 1) > few
+    for chunk in split_into_chunks(stream.replica.stream.store.subjects.values.values()):
+        count += sum([chain.count - allowed for chain in chunk if chain.count > allowed])
+        if count > few:
+            return True
+        yield 1
+    return False
+
+
+def _count_oldest_over_limit(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) -> int:
+    """Return how many of the oldest messages exceed the size or age ``limit``. Counting may stop at ``most``."""
+    if limit is Limit.SIZE:
+        return _count_over_size_limits(stream.replica.stream.store, config, most)
+    return _count_over_max_age(stream, config, most)
 
 
 def _count_over_max_age(stream: SweptStream, config: StreamConfig, most: int) -> int:
@@ -353,62 +383,15 @@ def _count_over_max_age(stream: SweptStream, config: StreamConfig, most: int) ->
     return count
 
 
-def _count_over_size_limits(store: MessageStore, config: StreamConfig) -> int:
-    """Return the number of messages that must be removed to satisfy ``max_msgs`` and ``max_bytes``.
-
-    Counting stops soon after ``FEW`` messages, so the true number can be larger than a result above ``FEW``.
-    """
+def _count_over_size_limits(store: MessageStore, config: StreamConfig, most: int) -> int:
+    """Return how many messages must be removed to satisfy ``max_msgs`` and ``max_bytes``, or at least ``most``."""
     count = len(store) - config.max_msgs if config.max_msgs > 0 else 0
     size = store.bytes - config.max_bytes if config.max_bytes > 0 else 0
     message = store.first()
-    for number in range(1, FEW + 2):
+    for number in range(1, most + 1):
         if size <= 0 or message is None:
             break
         size -= stored_size_for_length(store.storage, message.subject, message.header_size, message.size)
         count = max(count, number)
         message = store.first_at_or_after(message.seq + 1)
     return count
-
-
-def may_need_incremental_count(stream: SweptStream, config: ConsumerConfig) -> bool:
-    """Return whether ``count_pending_incrementally`` may take several steps for a new consumer with ``config``."""
-    return stream.engine.incremental and config.deliver_policy in _STARTS_INSIDE and bool(patterns_of(config))
-
-
-def count_pending_incrementally(stream: SweptStream, config: ConsumerConfig, finish: Callable[[], None]) -> None:
-    """Compute the ``num_pending`` of a new consumer incrementally, and then call ``finish`` to propose the consumer.
-
-    ``num_pending`` is counted in steps only for a filtered consumer that starts in the middle of a large stream. The
-    message store caches the number of pending messages, so that applying the ``CreateConsumer`` entry does not count
-    them again. Each follower counts the pending messages itself after it applies the ``CreateConsumer`` entry (see
-    ``replica.incremental``).
-    """
-    store, patterns = stream.replica.stream.store, patterns_of(config)
-    if may_need_incremental_count(stream, config):
-        seq = start_seq(stream.replica.stream, config, stream.timestamp())
-        if is_count_expensive(store, patterns, seq):
-            _CountAhead(stream, start_registered_count(store, patterns, seq), finish).advance_message_count(
-                stream.engine.now
-            )
-            return
-    finish()
-
-
-@final
-class _CountAhead:
-    """An incremental count of pending messages, which calls ``finish`` after the last step."""
-
-    def __init__(self, stream: SweptStream, tally: Tally, finish: Callable[[], None]) -> None:
-        self._stream = stream
-        self._tally = tally
-        self._finish = finish
-        self._timer = Timer(self.advance_message_count)
-
-    def advance_message_count(self, now: Nanos) -> None:
-        """Count the messages in the next few pages of the store, unless this server no longer leads the stream."""
-        if not self._stream.leading:
-            return
-        if count_next_pages(self._stream.replica.stream.store, self._tally):
-            self._stream.engine.timers.set(self._timer, now + 1)
-        else:
-            self._finish()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, TypeAlias, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
@@ -45,18 +45,19 @@ from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
 from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
 from refjs.core.jetstream.streams.held_publishes import HeldPublishes
-from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
+from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, resume_removal, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
+from refjs.core.jetstream.streams.rare_entries import finish_entry, follow_up_rare_entry
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
+from refjs.core.jetstream.streams.stream_pause import StreamPause
 from refjs.core.jetstream.streams.stream_reports import build_stream_info, encode_unstored_ack, publish_terminated
 from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
 from refjs.core.replica.entries import (
     Adopt,
-    CreateConsumer,
     DeleteConsumer,
     ForConsumer,
     GroupEntry,
@@ -64,30 +65,27 @@ from refjs.core.replica.entries import (
     Publishes,
     RareEntry,
     ReleaseForConsumer,
-    RemoveUnneeded,
-    RestorePart,
 )
 from refjs.core.replica.metadata_entries import AssignStream
-from refjs.core.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, list_rollup_purges
+from refjs.core.replica.outcomes import (
+    BatchStored,
+    GroupOutcome,
+    PublishOutcomes,
+    Unfinished,
+    list_rollup_purges,
+)
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.body_store import LostBodyError
-from refjs.core.storage.log import Log
 from refjs.core.stream import copying, counter
-from refjs.core.stream.copied import Copied, PassOver
+from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import (
     Configure,
-    DeleteMessage,
-    Expire,
-    Fire,
     MessageLost,
     Publish,
     Purge,
     PurgeRange,
-    Removed,
     Skipped,
     Stored,
-    TrimPerSubject,
-    TrimRange,
 )
 from refjs.core.stream.publish_headers import msg_id_if_only_header
 from refjs.core.types.config import Retention, StreamConfig
@@ -100,7 +98,7 @@ from refjs.core.wire import headers
 
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
-_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
+_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], None]"
 
 
 @final
@@ -108,10 +106,10 @@ class StreamHost(SweptStream):
     """One stream hosted on this server."""
 
     __slots__ = (
-        "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_expiry",
-        "_forgotten", "_held", "_listening_to", "_mapping", "_pending_answers", "_rollups", "_scheduler", "_sources",
-        "_subscriptions", "_was_open", "account", "advisories", "assignment", "consumers", "engine", "fast_batches",
-        "gate", "leading", "log", "name", "pending_changes", "quota", "replica", "restoring",
+        "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten", "_held",
+        "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_was_open", "account",
+        "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches", "gate", "leading", "log",
+        "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring", "scheduler",
     )  # fmt: skip
 
     def __init__(
@@ -127,18 +125,19 @@ class StreamHost(SweptStream):
         self.leading = False
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
-        self.gate = ReadGate(engine.gates, account.name, self._wake_consumers)
+        self.gate = ReadGate(engine.gates, account.name)
+        self.pause = StreamPause(self)
         self._held = HeldPublishes(self, self.receive)
-        self._scheduler = Scheduler(
+        self.scheduler = Scheduler(
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.gate
         )
         self._rollups = RollupPurges(self)
-        self._expiry = ExpiryTimer(self)
+        self.expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._checkpoints = CheckpointTimer(engine, lambda: self.log)
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
-        self._mapping = make_subject_mapping(engine, account, config)
+        self.mapping = make_subject_mapping(engine, account, config)
         self._acks = PubAcks(engine, account, config.name)
         self._batch_acks = BatchAcks(self._acks.prefix, self._acks.send_raw, self._acks.send_error)
         self._buffer = PublishBuffer(
@@ -155,7 +154,6 @@ class StreamHost(SweptStream):
         self._sources = Sources(engine, account, self)
         self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info, self.gate)
         self._pending_answers.queue_create_response(assignment.reply)
-        self.log: Log[GroupEntry]
         self.replica: Replica
         self._forgotten: list[str] = []
         """The consumers that do not survive a server restart and must now be deleted (CON-CFG-024, CON-CFG-029)."""
@@ -165,6 +163,7 @@ class StreamHost(SweptStream):
     def open_log(self, config: StreamConfig) -> None:
         """Recover the replica from its files, or create it. If that fails, ``log.fault`` is set."""
         self.log, self.replica = self.engine.logs.open_group(self.assignment, config, self.engine.profile)
+        self.log.encode_checkpoint = self.pause.encode_checkpoint
         self.engine.free_discarded_messages(self.replica.stream.store.discarded)  # The replay may have purged it.
         if not self._was_open:
             consumers, self._was_open = self.replica.consumers.values(), not self.log.fault
@@ -174,6 +173,7 @@ class StreamHost(SweptStream):
         """Discard the replica in memory, which a read error may have left half changed. May raise ``DiskError``."""
         # A secure delete is answered before its message is erased, and the erasure may be what has failed.
         self.engine.router.discard_api_responses(self.account, b"stream_msg_delete_response")
+        self.pause.cancel()
         self.engine.logs.close_group(self.assignment)
         stream, self.log = self.replica.stream, build_unreadable_log(read_error)
         self.stop_serving()
@@ -192,18 +192,20 @@ class StreamHost(SweptStream):
         """
         snapshot = self.log.take_snapshot_to_restore()
         if snapshot is not None:
+            self.pause.cancel()
             self.stop_serving()
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
             # The server that created the snapshot has already replied to the pending create and update requests.
             if self.replica.revision >= self.assignment.revision:
                 self._pending_answers.send_or_discard_queued(leading=False)
-        if self._background.is_count_stuck:
-            self._background.is_count_stuck = False
-            self.replica.finish_pending_counts()
+        was_paused = self.pause.is_on
+        if was_paused:
+            self._stop_serving_if_deposed()
+            self.pause.continue_job()
         self.drain()
-        if self.log.leads() and not self.leading:
-            self.replica.late_counts.are_allowed = False
-            self.replica.finish_pending_counts()
+        if was_paused:
+            self.pause.run_deferred()
+        if self.log.leads() and not self.leading and not self.pause.is_on:
             self.leading = True
             self.restoring = begin_restore(self.engine, self.account, self.quota, self)
             self.quota.mark_usage_stale(self.name)
@@ -217,6 +219,7 @@ class StreamHost(SweptStream):
 
     def discard(self) -> None:
         """Delete all local data of a stream that was removed or could not be restored."""
+        self.pause.cancel()
         self._background.cancel()
         self.engine.timers.cancel_and_release(self._checkpoints.timer)
         self.engine.logs.drop_group(self.assignment)
@@ -230,12 +233,14 @@ class StreamHost(SweptStream):
             self.propose(DeleteConsumer(name, keeps_messages=is_interest))
         self._subscribe_to_subjects()
         for consumer in self.replica.consumers.values():
-            self._start_serving_consumer(consumer, takes_over=True)
-        self._scheduler.start_serving(self.replica.stream)
-        self._expiry.start()
+            self.start_serving_consumer(consumer, takes_over=True)
+        self.scheduler.start_serving(self.replica.stream)
+        self.expiry.start()
         self._rollups.take_over()
+        for last in list(self.replica.begun.values()):
+            resume_removal(self, last, lambda name: self.consumers[name].delete())
         store = self.replica.stream.store
-        if self.engine.incremental and self.replica.revision < self.assignment.revision and len(store):
+        if self.replica.revision < self.assignment.revision and len(store):
             self.gate.close(UPDATE, store.last_seq + 1)  # The previous leader may have begun to apply the update.
         self._propose_config_if_stale()
         self._sources.follow(self.replica.stream.config)
@@ -267,14 +272,14 @@ class StreamHost(SweptStream):
         self.consumers = {}
         self._buffer.forget()
         self._held.forget()
+        self.pause.forget_deferred()
         self._answers.clear()
         self.pending_changes.clear_and_run_queued_requests()
         self._batches.close()
         self.fast_batches.close()
         self._sources.stop()
-        self._scheduler.stop_serving()
-        self.engine.timers.set(self._background.counting, None)  # ``drain`` restarts the count of ``num_pending``.
-        self._expiry.stop()
+        self.scheduler.stop_serving()
+        self.expiry.stop()
         self.gate.abandon_removals()
 
     def delete(self) -> None:
@@ -296,17 +301,18 @@ class StreamHost(SweptStream):
     def _subscribe_to_subjects(self) -> None:
         """Subscribe to the stream's configured subjects and direct get subjects."""
         config = self._listening_to = self.replica.stream.config
-        self._mapping = make_subject_mapping(self.engine, self.account, config)
+        self.mapping = make_subject_mapping(self.engine, self.account, config)
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = [Subscription(s.encode(), sink=self.receive, stores=True) for s in config.subjects]
-        direct = DirectGet(self.engine, self.account, self.replica.stream, self.remove_unreadable_message, self.gate)
+        direct = DirectGet(self, self.account)
         if config.allow_direct:
             self._subscriptions += direct_get_subscriptions(self.name, direct.receive)
         self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct.receive)
         self.account.add_subscriptions(self._subscriptions)
 
-    def _start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
+    def start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
+        """Start to serve a consumer, or apply its updated configuration."""
         if consumer.name not in self.consumers:
             self.consumers[consumer.name] = ConsumerHost(self.engine, self.account, self, consumer)
         self.consumers[consumer.name].start_serving(takes_over=takes_over)
@@ -362,11 +368,15 @@ class StreamHost(SweptStream):
             self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
-    def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
-        """Propose published messages to the log, and return False if this replica is not the leader."""
+    def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> None:
+        """Propose published messages to the log, unless this replica is not the leader."""
+        if self.pause.is_on:
+            messages = [entry] if isinstance(entry, Publish) else entry.messages
+            self.pause.defer(partial(self._buffer.propose_rows, messages, publishers))
+            return
         index = self.log.propose(entry)
         if index == 0:
-            return False
+            return
         config = self.replica.stream.config
         if not config.no_ack:
             self._acks.expect(index, publishers)
@@ -375,7 +385,6 @@ class StreamHost(SweptStream):
         if config.allow_rollup_hdrs and config.retention is Retention.INTEREST:
             self._rollups.anticipate(index, entry, self._answers)
         self.drain()
-        return True
 
     def _receive_publish_individually(self, published: Message, *, is_due: bool) -> None:
         """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
@@ -384,7 +393,7 @@ class StreamHost(SweptStream):
         control = original_reply(published) if needs_care else published.reply
         if needs_care:
             kept = strip_headers_for_storage(
-                self._scheduler.clear_unknown_time_zone(block), is_traced=self.engine.router.trace is not None
+                self.scheduler.clear_unknown_time_zone(block), is_traced=self.engine.router.trace is not None
             )
             published = published if kept == block else published.with_headers(kept)
         subject, reply = self.transformed_subject(published.subject), published.reply
@@ -424,7 +433,7 @@ class StreamHost(SweptStream):
         return check_storage_limits(self.engine, self.account, self.quota, self.replica, messages, is_atomic=is_atomic)
 
     def transformed_subject(self, subject: Subject) -> Subject:
-        return subject if self._mapping is None else self._mapping.stored_as(subject)
+        return subject if self.mapping is None else self.mapping.stored_as(subject)
 
     def check_can_store(self, message: Publish) -> ApiError | None:
         stream = self.replica.stream
@@ -434,6 +443,9 @@ class StreamHost(SweptStream):
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
         """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
+        if self.pause.is_on:
+            self.pause.defer(partial(self.propose, entry, answer))
+            return
         index = self.log.propose(entry)
         if index == 0:
             self.gate.abandon_removals()
@@ -458,14 +470,11 @@ class StreamHost(SweptStream):
 
     def resume_after_unreadable_message(self) -> None:
         """Continue the deliveries and schedules that waited for an unreadable message."""
-        self._wake_consumers()
-        if self.leading and self.restoring is None:
-            self._scheduler.stop_serving()
-            self._scheduler.start_serving(self.replica.stream)
-
-    def _wake_consumers(self) -> None:
         for consumer in self.consumers.values():
             consumer.wake()
+        if self.leading and self.restoring is None:
+            self.scheduler.stop_serving()
+            self.scheduler.start_serving(self.replica.stream)
 
     # -- queries ------------------------------------------------------------------------------------------------
 
@@ -485,50 +494,69 @@ class StreamHost(SweptStream):
 
     # -- applying -----------------------------------------------------------------------------------------------
 
-    def drain(self) -> None:  # noqa: C901, PLR0912 - a helper would cost a call per message
+    def drain(self) -> None:
         """Apply the newly committed entries and reply to the clients that are waiting for them."""
-        committed, observer = self.log.take_committed(), self.engine.router.observer
-        if self.leading and not self.log.leads():
-            self.stop_serving()
-        if not self.leading:
-            self.replica.late_counts.are_allowed = self.engine.incremental
-            if not self.log.hands_over():
-                self._acks.forget()
+        pause = self.pause
+        if pause.is_on:
+            return
+        committed = pause.unapplied or self.log.take_committed()
+        if pause.unapplied:
+            pause.unapplied = []
+        self._stop_serving_if_deposed()
         if committed:
             self._checkpoints.has_new_entries = True
         if self._checkpoints.timer.deadline is None and self.log.needs_checkpoint():
             self._checkpoints.wait_until_idle()
         while committed:
-            self.replica.applies_format_5 = self.log.took_format_5
-            for index, entry in committed:
-                if self.quota.limits_bytes:
-                    self.quota.mark_usage_stale(self.name)
-                before = self.replica.stream.store.last_seq
-                outcome = (
-                    self.replica.apply(entry)
-                    if observer is None
-                    else apply_entry_and_notify(observer, self.assignment, index, self.replica, entry)
-                )
-                if self.log.has_journal:
-                    self.log.record_last_seq_change(index, before, self.replica.stream.store.last_seq)
-                if self.leading:
-                    self._on_entry_applied(index, entry, outcome)
-                else:
-                    self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
-                    config = self.replica.stream.config
-                    self._acks.send_acks_after_stepdown(index, outcome, is_counter=config.allow_msg_counter)
-                    if config.allow_rollup_hdrs and isinstance(outcome, (Skipped, BatchStored)):
-                        self._rollups.add(list_rollup_purges(outcome), self.log)
-                if not isinstance(entry, (Publish, Publishes)):
-                    self._follow_up_on_every_replica(entry)
-            self.replica.applies_format_5 = False
+            self._apply_entries(committed)
+            if self.pause.is_on:
+                return
             committed = self.log.take_committed()
+        if self.replica.stream.store.must_spill and self._background.spilling.deadline is None:
+            self.engine.timers.set_for_next_turn(self._background.spilling)
+
+    def _stop_serving_if_deposed(self) -> None:
+        if self.leading and not self.log.leads():
+            self.stop_serving()
+        if not self.leading and not self.log.hands_over():
+            self._acks.forget()
+
+    def _apply_entries(self, committed: list[tuple[int, GroupEntry]]) -> None:
+        """Apply the entries in order, until the stream is paused."""
+        replica, observer = self.replica, self.engine.router.observer
+        replica.applies_format_5 = self.log.took_format_5
+        for at, (index, entry) in enumerate(committed):
+            before = replica.stream.store.last_seq
+            if observer is not None:
+                steps = apply_entry_and_notify(observer, self.assignment, index, replica, entry)
+                self.pause.apply(finish_entry(self, index, entry, before, steps))
+            elif isinstance(outcome := replica.start_entry(entry), Unfinished):
+                self.pause.apply(finish_entry(self, index, entry, before, outcome.steps))
+            else:
+                self.follow_up_entry(index, entry, before, outcome)
+            if self.pause.is_on:
+                self.pause.unapplied = committed[at + 1 :] + self.pause.unapplied
+                return
+        replica.applies_format_5 = False
+
+    def follow_up_entry(self, index: int, entry: GroupEntry, before: Seq, outcome: GroupOutcome) -> None:
+        """Do what follows from an applied entry. ``before`` is the stream's last sequence before it."""
+        if self.quota.limits_bytes:
+            self.quota.mark_usage_stale(self.name)
+        if self.log.has_journal:
+            self.log.record_last_seq_change(index, before, self.replica.stream.store.last_seq)
         while self.replica.erased:
             self.log.erase(self.replica.erased.pop())
-        if self.replica.stream.store.must_spill and self._background.spilling.deadline is None:
-            self.engine.timers.set(self._background.spilling, self.engine.now + 1)
-        if self.replica.late_counts.tallies and self._background.counting.deadline is None:
-            self.engine.timers.set(self._background.counting, self.engine.now + 1)
+        if self.leading:
+            self._on_entry_applied(index, entry, outcome)
+        else:
+            self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
+            config = self.replica.stream.config
+            self._acks.send_acks_after_stepdown(index, outcome, is_counter=config.allow_msg_counter)
+            if config.allow_rollup_hdrs and isinstance(outcome, (Skipped, BatchStored)):
+                self._rollups.add(list_rollup_purges(outcome), self.log)
+        if not isinstance(entry, (Publish, Publishes)):
+            self._follow_up_on_every_replica(entry)
 
     def _follow_up_on_every_replica(self, entry: GroupEntry) -> None:
         if isinstance(entry, Purge):
@@ -545,17 +573,11 @@ class StreamHost(SweptStream):
 
         State left over from an earlier term as leader would block the replica the next time it becomes the leader.
         """
-        self.replica.check_invariants()
+        if not self.pause.is_on:
+            self.replica.check_invariants()
         assert self.leading or not (
-            self._expiry.is_proposed or self._answers or self.pending_changes.has_pending_change() or self.consumers
+            self.expiry.is_proposed or self._answers or self.pending_changes.has_pending_change() or self.consumers
         )
-
-    def is_counting_pending(self) -> bool:
-        """Return whether a follower is still counting a consumer's ``num_pending`` in the background.
-
-        Writing a checkpoint during a background count would force the count to finish in one long step.
-        """
-        return self._background.counting.deadline is not None
 
     def _on_config_applied(self, entry: Adopt) -> None:
         """Start serving a stream whose restore has just completed, or send the pending responses to a stream update."""
@@ -579,63 +601,18 @@ class StreamHost(SweptStream):
                 host.applied(entry.entry, outcome)
         elif isinstance(entry, Copied):
             if isinstance(outcome, Stored):
-                self._on_message_stored(outcome)
+                self.on_message_stored(outcome)
         else:
-            self._on_rare_entry_applied(entry, outcome)
+            follow_up_rare_entry(self, entry, outcome)
         if isinstance(outcome, (Skipped, BatchStored)):
             self._rollups.add(list_rollup_purges(outcome), self.log)  # The loop in ``drain`` applies the purges.
         if self.replica.terminated:
-            publish_terminated(self.replica, self.consumers, entry, outcome)
+            publish_terminated(self.replica.terminated, self.consumers, entry, outcome)
+            self.replica.terminated.clear()
         if self._answers:
             answer = self._answers.pop(index, None)
             if answer is not None:
                 answer(outcome)
-
-    def _on_rare_entry_applied(self, entry: RareEntry, outcome: GroupOutcome) -> None:
-        """Perform the leader's follow-up work for one of the less common types of log entry."""
-        match entry:
-            case PublishBatch():
-                if isinstance(outcome, BatchStored):
-                    for stored in outcome.messages:
-                        self._on_message_stored(stored)
-            case CreateConsumer():
-                assert isinstance(outcome, ConsumerMade)
-                self._on_consumer_created(outcome.consumer)
-            case DeleteConsumer():
-                self._on_consumer_deleted(entry.name)
-            case ReleaseForConsumer():
-                pass
-            case Expire():
-                self._expiry.on_expiry_applied(entry.timestamp)
-                self._notify_removal_and_markers(entry, outcome)
-            case Fire():
-                self._on_schedule_fired(entry.seq, outcome)
-            case (
-                Purge()
-                | PurgeRange()
-                | DeleteMessage()
-                | MessageLost()
-                | TrimRange()
-                | TrimPerSubject()
-                | RemoveUnneeded()
-            ):
-                self._on_removal_or_config_change(entry)
-            case Configure() | Adopt() | RestorePart() | PassOver():
-                self._notify_removal_and_markers(entry, outcome)
-            case _:
-                assert_never(entry)
-
-    def _on_consumer_created(self, consumer: Consumer) -> None:
-        if consumer.name not in self.consumers:
-            self.leader_advisory_publisher().publish_consumer_leader(consumer)
-            self.advisories.consumer_action(consumer.name, "create")
-        self._start_serving_consumer(consumer)
-
-    def _on_consumer_deleted(self, name: str) -> None:
-        gone = self.consumers.pop(name, None)
-        if gone is not None:
-            gone.stop_serving("Consumer Deleted")
-            self.advisories.consumer_action(name, "delete")
 
     def _ack_publishes_and_notify(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
         """Send the publish acks for a log entry, and pass each stored message to ``_on_message_stored``."""
@@ -645,29 +622,21 @@ class StreamHost(SweptStream):
             if publishers and publishers[number]:
                 self._acks.send(publishers[number], outcome, is_counter=is_counter)
             if isinstance(outcome, Stored):
-                self._on_message_stored(outcome)
+                self.on_message_stored(outcome)
 
-    def _on_message_stored(self, stored: Stored) -> None:
+    def on_message_stored(self, stored: Stored) -> None:
         """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
         message, stream = stored.message, self.replica.stream
         if self.consumers:
             for consumer in self.replica.consumers_for_subject(message.subject):
                 self.engine.wake(self.consumers[consumer.name])
         may_have_ttl = message.header_size and stream.expiry.honours_ttl
-        if may_have_ttl or (stream.config.max_age and self._expiry.timer.deadline is None):
-            self._expiry.schedule_next_expiry()
+        if may_have_ttl or (stream.config.max_age and self.expiry.timer.deadline is None):
+            self.expiry.schedule_next_expiry()
         if stream.schedules.fired:
-            self._scheduler.stored(message)
-        if self._mapping is not None:
-            self._mapping.republish_message(stored)
-
-    def _on_schedule_fired(self, seq: Seq, outcome: GroupOutcome) -> None:
-        """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
-        if isinstance(outcome, Stored):
-            self._on_message_stored(outcome)
-        schedule = self.replica.stream.store.get(seq)
-        if schedule is not None:
-            self._scheduler.stored(schedule)
+            self.scheduler.stored(message)
+        if self.mapping is not None:
+            self.mapping.republish_message(stored)
 
     def _propose_fast_message(self, message: Publish, answer: Answer) -> None:
         propose_fast_message(lambda: self.replica.stream, self.propose, message, answer, is_next=not self._answers)
@@ -683,20 +652,11 @@ class StreamHost(SweptStream):
         elif reply:
             self._acks.send_error(reply, decided)
 
-    def _notify_removal_and_markers(self, entry: RareEntry, outcome: GroupOutcome) -> None:
-        """Follow up a removal, wake consumers for its delete markers, and republish the markers if configured."""
-        self._on_removal_or_config_change(entry)
-        for marker in outcome.markers if isinstance(outcome, Removed) else []:
-            for consumer in self.replica.consumers_for_subject(marker.message.subject):
-                self.engine.wake(self.consumers[consumer.name])
-            if self._mapping is not None:
-                self._mapping.republish_message(marker)
-
-    def _on_removal_or_config_change(self, entry: RareEntry) -> None:
+    def on_removal_or_config_change(self, entry: RareEntry) -> None:
         """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
         # Every configuration update also checks for expired messages (STR-LIM-010).
         if isinstance(entry, Configure | Adopt):
-            self._expiry.note_expiry_check()
+            self.expiry.note_expiry_check()
         if self.replica.stream.config != self._listening_to:
             self._subscribe_to_subjects()
             self._sources.follow(self._listening_to)
@@ -704,7 +664,7 @@ class StreamHost(SweptStream):
                 self._batches.close()
             if not self._listening_to.allow_batched:
                 self.fast_batches.close()
-        self._expiry.schedule_next_expiry()
+        self.expiry.schedule_next_expiry()
 
 
 @final
@@ -734,6 +694,10 @@ class PublishBuffer:
     def _propose_buffered_messages(self) -> None:
         messages, publishers = self._messages, self._publishers
         self._messages, self._publishers = [], []
+        self.propose_rows(messages, publishers)
+
+    def propose_rows(self, messages: list[Publish], publishers: list[Subject]) -> None:
+        """Propose ``messages`` in as few entries as the log allows."""
         if len(messages) == 1:
             self._propose(messages[0], publishers)
         elif messages:

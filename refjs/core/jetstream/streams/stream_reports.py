@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from refjs.core.api_json import answers
+from refjs.core.consumer.consumer import Delivery
 from refjs.core.engine.engine import Engine
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer
@@ -35,14 +36,16 @@ def encode_unstored_ack(stream: str, prefix: bytes, outcome: GroupOutcome) -> by
 
 
 def publish_terminated(
-    replica: Replica, consumers: dict[str, ConsumerHost], entry: GroupEntry, outcome: GroupOutcome
+    ended_deliveries: list[tuple[str, Delivery | None]],
+    consumers: dict[str, ConsumerHost],
+    entry: GroupEntry,
+    outcome: GroupOutcome,
 ) -> None:
     """Publish an advisory for each pending delivery whose message was removed, except by a purge (CON-PRG-004)."""
     purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or is_rollup(outcome)
-    for name, ended in replica.terminated:
+    for name, ended in ended_deliveries:
         host = consumers.get(name)
         if host is not None:
             host.wake()
             if ended is not None and not purged:
                 host.on_pending_message_removed(ended)
-    replica.terminated.clear()

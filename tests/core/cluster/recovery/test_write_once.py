@@ -33,7 +33,7 @@ def stream(*, encrypted: bool = False, **config: Any) -> tuple[ClusterNet, Clien
     keys = Keys()
     if encrypted:
         keys.rotate_key()
-    net = cluster(compact_entries=3, retain_entries=0, keys=keys, in_parts=True)
+    net = cluster(compact_entries=3, retain_entries=0, keys=keys)
     client = net.connect("n1")
     assert "error" not in client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, **config})
     return net, client

@@ -53,7 +53,8 @@ class Deployment(Struct, frozen=True, kw_only=True):
     compact_entries: int
     retain_entries: int
     sync_always: bool
-    in_parts: bool
+    short_turns: bool = False
+    """Whether a turn is so short that a few messages pause a stream, or are removed in steps."""
     features: list[str]
 
 
@@ -107,7 +108,7 @@ def draw_schedule(trace: Trace, seed: int, only: Collection[str] = (), always: C
         compact_entries=rng.choice([3, 20, 10_000]),
         retain_entries=rng.choice([0, 256]),
         sync_always=rng.random() < 0.5,
-        in_parts=rng.random() < 0.5,
+        short_turns=rng.random() < 0.5,
         features=features,
     )
     names, rate = [each for each in EVENTS if each in features], rng.choice([0.15, 0.3, 0.45])

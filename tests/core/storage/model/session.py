@@ -14,6 +14,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from refjs.conform.traces.trace import MARK, Request
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
@@ -50,7 +51,8 @@ class Session:
         keys = Keys()
         if "encryption" in self.features:
             keys.rotate_key()
-        options = {name: getattr(deployment, name) for name in ("compact_entries", "retain_entries", "in_parts")}
+        options = {name: getattr(deployment, name) for name in ("compact_entries", "retain_entries")}
+        options["turn"] = TurnLimits(work=2, size=256) if deployment.short_turns else TurnLimits()
         options |= {"capacity": CAPACITY if "full_disk" in self.features else -1, "sync_always": deployment.sync_always}
         self.servers = Servers(deployment.servers, deployment.seed, keys, options)
         self.model = Contents()

@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from refjs.core.engine.turn import TurnLimits
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
@@ -24,7 +25,7 @@ _CONSUMER: Final = {
 
 
 def _filled(storage: str) -> tuple[ClusterNet, Client]:
-    net = cluster(in_parts=True)
+    net = cluster(turn=TurnLimits(work=128))
     config = {"name": "S", "subjects": ["s.>"], "num_replicas": 3, "storage": storage}
     net.connect("n1").api("STREAM.CREATE.S", config)
     client = net.connect(net.elect("/S-"))
@@ -47,15 +48,16 @@ def _host(net: ClusterNet, name: str) -> StreamHost:
 @pytest.mark.req("CON-POS-004", "CON-POS-009")
 @pytest.mark.long
 def test_follower_computes_num_pending_over_several_turns() -> None:
-    """The count is complete a few turns after the consumer is created, without a request, and the digests match."""
+    """The consumer appears with its full count after a few turns, and the digests match."""
     net, client = _filled("file")
     name = net.followers("/S-")[0]
     replica = _host(net, name).replica
     _create(client)
 
-    assert net.run_until(lambda: "C" in replica.consumers)
+    assert net.run_until(lambda: _host(net, name).pause.is_on)
     steps = net.steps
-    assert net.run_until(lambda: replica.consumers["C"].num_pending == _WAITING, SECOND)
+    assert net.run_until(lambda: "C" in replica.consumers, SECOND)
+    assert replica.consumers["C"].num_pending == _WAITING
     assert net.steps - steps > 3
     net.run(2 * SECOND)
     assert len(set(net.digests("S"))) == 1

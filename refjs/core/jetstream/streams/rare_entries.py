@@ -1,0 +1,135 @@
+"""What a stream's host does after the log entries that do not occur once per message, and after long ones."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, assert_never
+
+from refjs.core.consumer.consumer import Consumer
+from refjs.core.jetstream.streams.stream_reports import publish_terminated
+from refjs.core.replica.entries import (
+    Adopt,
+    BeginRemoval,
+    CreateConsumer,
+    DeleteConsumer,
+    GroupEntry,
+    PublishBatch,
+    RareEntry,
+    ReleaseForConsumer,
+    RemoveUnneeded,
+    RestorePart,
+)
+from refjs.core.replica.outcomes import (
+    BatchStored,
+    ConsumerMade,
+    GroupOutcome,
+)
+from refjs.core.stream.copied import PassOver
+from refjs.core.stream.entries import (
+    Configure,
+    DeleteMessage,
+    Expire,
+    Fire,
+    MessageLost,
+    Purge,
+    PurgeRange,
+    Removed,
+    Stored,
+    TrimPerSubject,
+    TrimRange,
+)
+from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
+from refjs.core.types.units import Seq
+
+if TYPE_CHECKING:
+    from refjs.core.jetstream.streams.stream_host import StreamHost
+
+
+def finish_entry(
+    host: StreamHost, index: int, entry: GroupEntry, before: Seq, steps: Steps[GroupOutcome]
+) -> Steps[None]:
+    """Run the steps of an entry, and the parts of its follow-up that grow with the number of removed messages."""
+    replica = host.replica
+    outcome = yield from steps
+    if replica.erased and host.log.erasure_takes_checkpoint(replica.erased[0]):
+        yield from host.pause.encode_ahead()
+    if len(replica.terminated) > CHUNK:
+        for chunk in split_into_chunks(replica.terminated):
+            publish_terminated(chunk, host.consumers, entry, outcome)
+            yield 4 * len(chunk)
+        replica.terminated.clear()
+    markers = outcome.markers if isinstance(outcome, Removed) else []
+    for marker in markers[:-CHUNK]:
+        _on_marker_stored(host, marker)
+        yield 2
+    host.follow_up_entry(index, entry, before, outcome)
+    for marker in markers[-CHUNK:]:
+        _on_marker_stored(host, marker)
+
+
+def _on_marker_stored(host: StreamHost, marker: Stored) -> None:
+    """Wake the consumers of a delete marker, and republish it if configured."""
+    if host.leading:
+        for consumer in host.replica.consumers_for_subject(marker.message.subject):
+            host.engine.wake(host.consumers[consumer.name])
+        if host.mapping is not None:
+            host.mapping.republish_message(marker)
+
+
+def follow_up_rare_entry(host: StreamHost, entry: RareEntry, outcome: GroupOutcome) -> None:
+    """Perform the leader's follow-up work for one of the less common types of log entry."""
+    match entry:
+        case PublishBatch():
+            if isinstance(outcome, BatchStored):
+                for stored in outcome.messages:
+                    host.on_message_stored(stored)
+        case CreateConsumer():
+            assert isinstance(outcome, ConsumerMade)
+            _on_consumer_created(host, outcome.consumer)
+        case DeleteConsumer():
+            _on_consumer_deleted(host, entry.name)
+        case ReleaseForConsumer() | BeginRemoval():
+            pass
+        case Expire():
+            host.expiry.on_expiry_applied(entry.timestamp)
+            host.on_removal_or_config_change(entry)
+        case Fire():
+            _on_schedule_fired(host, entry.seq, outcome)
+        case (
+            Purge()
+            | PurgeRange()
+            | DeleteMessage()
+            | MessageLost()
+            | TrimRange()
+            | TrimPerSubject()
+            | RemoveUnneeded()
+            | Configure()
+            | Adopt()
+            | RestorePart()
+            | PassOver()
+        ):
+            host.on_removal_or_config_change(entry)
+        case _:
+            assert_never(entry)
+
+
+def _on_consumer_created(host: StreamHost, consumer: Consumer) -> None:
+    if consumer.name not in host.consumers:
+        host.leader_advisory_publisher().publish_consumer_leader(consumer)
+        host.advisories.consumer_action(consumer.name, "create")
+    host.start_serving_consumer(consumer)
+
+
+def _on_consumer_deleted(host: StreamHost, name: str) -> None:
+    gone = host.consumers.pop(name, None)
+    if gone is not None:
+        gone.stop_serving("Consumer Deleted")
+        host.advisories.consumer_action(name, "delete")
+
+
+def _on_schedule_fired(host: StreamHost, seq: Seq, outcome: GroupOutcome) -> None:
+    """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
+    if isinstance(outcome, Stored):
+        host.on_message_stored(outcome)
+    schedule = host.replica.stream.store.get(seq)
+    if schedule is not None:
+        host.scheduler.stored(schedule)

@@ -1,0 +1,68 @@
+"""Work that can stop at any point and continue in a later turn (docs/decisions/0030).
+
+A function whose cost grows with the size of a stream is a generator. It yields the work that it has done since its last
+``yield``, and returns its result. One unit of work is about the cost of removing one message. Where the generator stops
+has no effect on its result, provided that nothing else changes the stream meanwhile.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Generator, Iterable, Iterator
+from itertools import islice
+from typing import Final, TypeAlias, TypeVar
+
+T = TypeVar("T")
+K = TypeVar("K", int, bytes)
+
+Steps: TypeAlias = Generator[int, None, T]
+
+CHUNK: Final = 32
+"""The number of items that a scan looks at for one unit of work."""
+_RUN: Final = 2048
+"""The number of items that are sorted at once."""
+_SAMPLED: Final = 64
+"""The distance between the items of each sorted run that serve as bounds when the runs are merged."""
+
+
+def finish(steps: Steps[T]) -> T:
+    """Run all of ``steps`` at once, and return the result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as stop:
+        result: T = stop.value
+        return result
+
+
+def split_into_chunks(items: Iterable[T]) -> Iterator[list[T]]:
+    """Yield ``items`` in lists of ``CHUNK``."""
+    rest = iter(items)
+    while chunk := list(islice(rest, CHUNK)):
+        yield chunk
+
+
+def sort_in_steps(items: list[K], wanted: int = 1 << 62) -> Steps[list[K]]:
+    """Return the distinct ``items`` in ascending order. The result may end anywhere after the first ``wanted``."""
+    runs: list[list[K]] = []
+    samples: list[K] = []
+    for start in range(0, len(items), _RUN):
+        runs.append(sorted(items[start : start + _RUN]))
+        samples += runs[-1][::_SAMPLED]
+        yield len(runs[-1]) // 8
+    if len(runs) <= 1:
+        return runs[0] if runs else []
+    step, taken, ordered = _RUN // _SAMPLED, [0] * len(runs), list[K]()
+    bounds = (yield from sort_in_steps(samples))[step::step]
+    for number in range(len(bounds) + 1):
+        part: list[K] = []
+        for at, run in enumerate(runs):
+            end = bisect_left(run, bounds[number], taken[at]) if number < len(bounds) else len(run)
+            part += run[taken[at] : end]
+            taken[at] = end
+            yield 1
+        ordered += sorted(part)
+        yield len(part) // 8
+        if len(ordered) >= wanted:
+            break
+    return ordered
