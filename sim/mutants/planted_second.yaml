@@ -111,8 +111,8 @@
   story: A source that requests a new consumer starts after its last received message instead of its last stored one.
   module: refjs.core.jetstream.streams.sources
   function: SourceReader._ask
-  sound: else position.seq
-  faulty: else max(self._seq, position.seq)
+  sound: last.seq - last.offset
+  faulty: max(self._seq if last.seq else 0, last.seq - last.offset)
 # A client purges a replicated stream with `keep`, and the leader then changes. The messages that the purge kept are
 # missing on the new leader.
 - name: followers ignore the keep count of a purge

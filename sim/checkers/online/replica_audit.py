@@ -247,7 +247,9 @@ def comparable_fields(state: Replica | JetStream) -> Facts:
     facts |= _comparable_stream_fields(state.stream)
     for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
         copied = state.positions.copied_position(key)
-        facts[f"position in the origin {key}".strip()] = None if copied is None else (copied.seq, copied.identity)
+        facts[f"position in the origin {key}".strip()] = (
+            None if copied is None else (copied.seq, copied.identity, copied.origin_time, copied.offset)
+        )
     for name, consumer in state.consumers.items():
         facts |= {f"{field} of {name}": value for field, value in _comparable_consumer_fields(consumer).items()}
     return facts

@@ -16,7 +16,7 @@ from tests.support.cluster_net import cluster
 @pytest.mark.req("STR-LIM-015", "STR-CTR-004")
 def test_sourced_value_is_not_added_to_a_total_that_a_purge_is_removing() -> None:
     """The purge takes several log entries, and the old total of 100 is its last message."""
-    net, counter = cluster(in_parts=True), {"allow_msg_counter": True, "num_replicas": 3}
+    net, counter = cluster(), {"allow_msg_counter": True, "num_replicas": 3}
     client = net.connect("n1")
     client.api("STREAM.CREATE.O", {"name": "O", "subjects": ["o"], **counter})
     source = {"name": "O", "subject_transforms": [{"src": "o", "dest": "t.sum"}]}

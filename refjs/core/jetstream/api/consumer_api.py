@@ -155,6 +155,9 @@ class ConsumerApi:
         sourcing.adapt_to_retention(
             config, stream.replica.stream.config, self._engine.rng.token(_EPHEMERAL_NAME).decode()
         )
+        config.opt_start_seq = stream_identity.find_first_uncopied_seq(
+            request.block, stream.assignment, stream.replica.stream.store, config.opt_start_seq
+        )
         known = stream.replica.consumers.get(config.name)
         if known is not None:
             sourcing.copy_start_position(config, known.config)

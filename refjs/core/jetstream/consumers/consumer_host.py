@@ -515,6 +515,8 @@ class ConsumerHost(Worker):
             order.unmatched = self._unmatched
         if self.engine.outputs.full:
             order.is_blocked = partial(self.engine.outputs.is_blocked, self.account)
+        config = self.group.replica.stream.config
+        order.has_origin = config.mirror is not None or len(config.sources) > 0
         decision = self.service.decide(order)
         if order.awaits_drain:
             self.engine.outputs.call_when_drained(self._on_drained)

@@ -116,6 +116,8 @@ class DeliveryOrder:
 
         The leader removes unreadable messages from the stream before it delivers the readable messages.
         """
+        self.has_origin = False
+        """Whether the stream is a mirror or has sources."""
         self._awaits_repair = False
         self.read_error: UnreadableMessage | None = None
         """The failed read at which the cursor has stopped."""
@@ -163,8 +165,9 @@ class DeliveryOrder:
             else:
                 self.losses.append(loss)
                 self._new -= self._is_new
-                # Another replica may still have the message, so the consumer must not move past it.
-                self._awaits_repair = self.store.body_store is not None and self.store.body_store.is_shared
+                # Another replica or an origin may still have the message, so the consumer must not move past it.
+                is_shared = self.store.body_store is not None and self.store.body_store.is_shared
+                self._awaits_repair = is_shared or self.has_origin
                 if self._awaits_repair:
                     break
         return self._candidate
