@@ -27,7 +27,7 @@ from refjs.core.engine.events import (
 from refjs.core.engine.fsync_gate import FsyncGate
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.body_store import LostBodyError
-from refjs.core.types.config import StorageKind
+from refjs.core.types.config import PersistMode, StorageKind
 from refjs.core.types.log_line import LogLine
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, Nanos
@@ -134,7 +134,8 @@ class _Machine(Machine[Event]):
         settled, self._settled = self._settled, disk.durable_writes
         for host in self._file_stream_hosts():
             group, promises = host.assignment.group, required_durable_state(host.replica)
-            if promises != self._last_promises.get(group):
+            is_async = host.replica.stream.config.persist_mode is PersistMode.ASYNC  # The user has waived the fsync.
+            if promises != self._last_promises.get(group) and not is_async:
                 self._last_promises[group] = promises
                 self._lagged += lags
                 if lags and (disk.durable_writes == settled or self._lagged.bit_count() == 1):

@@ -335,8 +335,8 @@ def test_jetstream_dir_is_under_store_dir_or_the_state_directory(monkeypatch: py
     monkeypatch.setenv("XDG_STATE_HOME", "/elsewhere")
     assert ServerOptions().jetstream_dir == Path("/elsewhere/refjs/jetstream")
     monkeypatch.setenv("XDG_STATE_HOME", "relative")
-    monkeypatch.setenv("HOME", "/home/ann")
-    assert ServerOptions().jetstream_dir == Path("/home/ann/.local/state/refjs/jetstream")
+    monkeypatch.setenv("HOME", "/people/ann")
+    assert ServerOptions().jetstream_dir == Path("/people/ann/.local/state/refjs/jetstream")
 
 
 def test_flags_override_the_config_file(tmp_path: Path) -> None:

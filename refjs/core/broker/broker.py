@@ -105,7 +105,7 @@ class Broker:
         options = replace(options)  # Copy the options so that reloads do not modify the caller's object.
         self.options = options
         rng = Rng(seed)
-        self._has_disk = logs is not None or _needs_fsync(disk)
+        self._has_disk = _needs_fsync(disk)
         if logs is None:
             logs = _open_standalone_logs(options, disk, keys)
         logs.replaces_unreadable_metadata = options.replaces_unreadable_metadata

@@ -18,7 +18,17 @@ from typing import Final, final
 
 from refjs.core.consumer.entries import ConfirmSent, Deliver
 from refjs.core.replica.damaged_state import drop_lost_references, recount_consumer_pending
-from refjs.core.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
+from refjs.core.replica.entries import (
+    Adopt,
+    CreateConsumer,
+    DeleteConsumer,
+    ForConsumer,
+    GroupCodec,
+    GroupEntry,
+    PublishBatch,
+    Publishes,
+    RestorePart,
+)
 from refjs.core.replica.erasure import erase_stray_records, mark_for_erasure
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
@@ -39,6 +49,7 @@ from refjs.core.stream.entries import Expire, Fire, MessageLost, Publish, Purge
 from refjs.core.types.config import Compression, PersistMode, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import Nanos, Seq
 
@@ -238,14 +249,24 @@ class StreamLog(Log[GroupEntry]):
         self._committed.append((index, entry))
         if isinstance(entry, ForConsumer):
             self.has_promised = self.has_promised or not isinstance(entry.entry, (Deliver, ConfirmSent))
-        elif self.replica.stream.config.persist_mode is not PersistMode.ASYNC or not isinstance(
-            entry, (Publish, Publishes)
-        ):
+        elif not self.has_changed_messages and self._must_be_durable(entry):
             self.has_promised = self.has_changed_messages = True
         if not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
         return index
+
+    def _must_be_durable(self, entry: GroupEntry) -> bool:
+        """Return whether an entry must be fsynced before it is reported. A restart drops some consumers anyway."""
+        if isinstance(entry, (Publish, Publishes)):
+            return self.replica.stream.config.persist_mode is not PersistMode.ASYNC
+        if not isinstance(entry, (CreateConsumer, DeleteConsumer)):
+            return True
+        known = self.replica.consumers.get(entry.name)
+        if known is None and isinstance(entry, CreateConsumer):
+            config = decode_consumer_config(entry.config)
+            return not (config.mem_storage or config.direct)
+        return known is None or not (known.config.mem_storage or known.config.direct)
 
     def _append_row(self, messages: list[Publish]) -> int:
         """Append one entry per message, so that each message has its own location. Return the last index."""

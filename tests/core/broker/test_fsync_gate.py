@@ -199,3 +199,9 @@ def test_publisher_is_paused_while_the_disk_lags(server: SlowServer) -> None:
     assert persists()
     server.finish_fsyncs()
     assert not persists()
+
+
+def test_consumer_that_no_restart_keeps_is_created_at_once(server: SlowServer) -> None:
+    """Ordered consumers and key-value watchers have ``mem_storage``, and need no fsync."""
+    server.publish("$JS.API.CONSUMER.CREATE.S.D", "to.answer", b'{"stream_name":"S","config":{"mem_storage":true}}')
+    assert b'"error"' not in server.take()[0].payload
