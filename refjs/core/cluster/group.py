@@ -53,7 +53,6 @@ class Group:
     __slots__ = (
         "_all_touched",
         "applying",
-        "backlog_bytes",
         "body_store",
         "catch_up",
         "committed",
@@ -62,10 +61,8 @@ class Group:
         "erased",
         "format_5_end",
         "has_changes",
-        "has_overfilled",
         "index_at_start",
         "is_alone",
-        "is_compaction_due",
         "is_damage_logged",
         "is_paused",
         "lacks_quorum",
@@ -101,15 +98,10 @@ class Group:
         """The committed entries that the state machine has not taken yet."""
         self.has_changes = False
         """Whether the last call to ``Raft.ready`` returned committed entries or a snapshot."""
-        self.backlog_bytes = 0
-        """The size of the entries that this server has proposed as the leader and not applied yet."""
-        self.has_overfilled = False
-        """Whether a proposal has found the backlog full since the group was last processed."""
         self.applying = 0
         """The index of the first entry in the batch that is being applied."""
         self.index_at_start = 0
         """For the meta group, an index that covers all entries that this server can have applied before it started.
-
         It is 0 until such an index is known. The entries up to it are applied in separate batches from later ones.
         """
         self.format_5_end = (0, 0)
@@ -147,8 +139,6 @@ class Group:
         """Whether this server, as the leader, must still reply to the delete request for a message in ``erased``."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
-        self.is_compaction_due = False
-        """Whether the meta log names a deleted stream, and so must be compacted however short it is."""
         self.is_damage_logged = False
         """Whether the server has logged damage to this replica but has not yet logged its repair."""
         self.is_paused = False
@@ -183,7 +173,7 @@ class Group:
 
     def is_backlog_undrained(self) -> bool:
         """Return whether the publishers that a full backlog has paused must still wait."""
-        return 2 * self.backlog_bytes > _BACKLOG_FULL and self.raft.leads() and not self.dropped
+        return 2 * self.work.backlog_bytes > _BACKLOG_FULL and self.raft.leads() and not self.dropped
 
     def has_long_unapplied_tail(self) -> bool:
         """Return whether a compaction would mainly copy entries to the next log file, and so should wait."""
@@ -387,7 +377,7 @@ class GroupLog(Log[E], Generic[E]):
         self._locate = locate
         self._group = group
         self._codec = codec
-        group.backlog_bytes = 0
+        group.work.backlog_bytes = 0
         self._own: dict[int, tuple[bytes, E]] = {}
         """The entries that this server proposed, cached by index so that they need not be decoded."""
         self._journal = None if group.body_store is None else group.body_store.journal
@@ -402,9 +392,9 @@ class GroupLog(Log[E], Generic[E]):
         index = self._group.raft.propose(data)
         if index:
             group, self._own[index] = self._group, (data, entry)
-            group.backlog_bytes += len(data) + _PROPOSAL_OVERHEAD
-            if group.backlog_bytes > _BACKLOG_FULL:
-                group.has_overfilled, self.is_overloaded = True, group.backlog_bytes > _BACKLOG_MAX
+            group.work.backlog_bytes += len(data) + _PROPOSAL_OVERHEAD
+            if group.work.backlog_bytes > _BACKLOG_FULL:
+                group.work.has_overfilled, self.is_overloaded = True, group.work.backlog_bytes > _BACKLOG_MAX
             group.schedule_processing()
         return index
 
@@ -425,15 +415,15 @@ class GroupLog(Log[E], Generic[E]):
             if group.state_health is not ReplicaHealth.BROKEN:
                 committed = [(entry.index, self._decoded(entry)) for entry in entries]
         if self._own and not group.raft.leads():
-            self._own, group.backlog_bytes = {}, 0
+            self._own, group.work.backlog_bytes = {}, 0
         if self.is_overloaded:
-            self.is_overloaded = group.backlog_bytes > _BACKLOG_MAX
+            self.is_overloaded = group.work.backlog_bytes > _BACKLOG_MAX
         return committed
 
     def _decoded(self, entry: Entry) -> E:
         data, own = self._own.pop(entry.index, (b"", None))
         if own is not None:
-            self._group.backlog_bytes -= len(data) + _PROPOSAL_OVERHEAD
+            self._group.work.backlog_bytes -= len(data) + _PROPOSAL_OVERHEAD
         decoded = own if own is not None and data is entry.data else self._codec.decode(entry.data)
         if self._locate is not None:
             self._locate(entry, decoded)
@@ -457,7 +447,7 @@ class GroupLog(Log[E], Generic[E]):
         self._group.schedule_processing()
 
     def request_compaction(self) -> None:
-        self._group.is_compaction_due = True
+        self._group.work.is_compaction_due = True
         self._group.schedule_processing()
 
     def must_keep_entries_small(self) -> bool:

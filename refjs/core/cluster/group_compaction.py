@@ -59,7 +59,7 @@ class GroupCompaction:
         has_work = (
             group.has_changes or group.raft.state.snapshot_wanted or group.work.is_due or group.has_reclaimable_space()
         )
-        if not has_work and not group.is_compaction_due and leads == group.was_leading:
+        if not has_work and not group.work.is_compaction_due and leads == group.was_leading:
             return
         group.was_leading = leads
         try:
@@ -113,8 +113,8 @@ class GroupCompaction:
         if group.raft.state.snapshot_wanted:
             self._offer_snapshot(group, jetstream)
         # The log must have been replayed, because a compaction forgets which groups this server has left.
-        if group.is_compaction_due and group.raft.state.applied >= group.index_at_start and not disk.is_low:
-            group.is_compaction_due = False
+        if group.work.is_compaction_due and group.raft.state.applied >= group.index_at_start and not disk.is_low:
+            group.work.is_compaction_due = False
             self._compact_log(group, jetstream, 0)
         if group.exceeds_compaction_threshold(self._entries_max) and has_room_to_compact(disk, group):
             self._compact_if_worthwhile(group, jetstream)

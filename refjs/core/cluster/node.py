@@ -223,6 +223,8 @@ class Node:
         for routed in self.broker.engine.router.take_outbound_routed():
             routed.sender = self.cluster.me
             effects.append(SendPeer(ServerId(routed.peer), routed))
+            if self._accounts.backpressure.remote:
+                self._accounts.backpressure.check_routed_message(routed)
             if routed.message.reply and routed.message.target.startswith(NEXT):
                 self._pulls.track_routed_pull_request(routed, now)
 
@@ -459,6 +461,8 @@ class Node:
             self._run_until_idle(effects)
         while self._handovers.is_active and self._handovers.advance(now):
             self._run_until_idle(effects)
+        if self._accounts.backpressure.own:
+            self._accounts.backpressure.report_drained_backlogs()
         if self._lagging:
             lagging, self._lagging = self._lagging, []
             for group in lagging:  # resume in the next call to ``step``, which is due immediately
@@ -507,6 +511,9 @@ class Node:
             return
         if group.wanted and group.raft.leads() and not group.is_paused:
             self._advance_membership(group)
+        if group.work.has_overfilled:
+            group.work.has_overfilled = False
+            self._accounts.backpressure.report_full_backlog(group)
         messages, sync = group.ready()
         if group.work.has_announced:
             messages = self._logs.repeat_or_drop_snapshot_offers(group, messages)
@@ -564,7 +571,9 @@ class Node:
         if host is not None and host.replica.revision != group.revision:
             return
         if not self._logs.store_before_replicating(group):
-            group.progress = MembershipProgress(Stage.CATCHUP, "waiting for disk space")
+            is_copying = group.memory_files is not None and group.memory_files.is_copying
+            status = "writing the stream to disk" if is_copying else "waiting for disk space"
+            group.progress = MembershipProgress(Stage.CATCHUP, status)
             return
         before, hand_over = group.progress, partial(self._begin_handover, group)
         group.progress = reshape(group.raft, group.wanted, self._logs.now, hand_over=hand_over)

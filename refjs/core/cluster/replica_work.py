@@ -67,9 +67,15 @@ class LogReport(NamedTuple):
 
 @final
 class ReplicaWork:
-    """The state of snapshot transfers and repairs. ``is_due`` means that ``GroupCompaction`` must look at it."""
+    """The state of proposals, transfers and repairs. ``is_due`` means that ``GroupCompaction`` must look at it."""
 
     def __init__(self) -> None:
+        self.backlog_bytes = 0
+        """The size of the entries that this server has proposed as the leader and not applied yet."""
+        self.has_overfilled = False
+        """Whether a proposal has found the backlog full since the group was last processed."""
+        self.is_compaction_due = False
+        """Whether the meta log names a deleted stream, and so must be compacted however short it is."""
         self.is_due = False
         self.has_more = False
         """Whether a transfer or a repair has another step to do in the next turn."""
