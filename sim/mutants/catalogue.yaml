@@ -422,12 +422,9 @@
   alias: a view goes on one message too late
   story: A start sequence is off by one.
   module: refjs.core.replica.start_position
-  function: find_start
-  insert: |
-    if config.deliver_policy is DeliverPolicy.BY_START_SEQUENCE:
-        start = _start_at(stream.store, patterns_of(config), start_seq(stream, config, now))
-        if start.num_pending:
-            return Start(start.seq + 1, start.num_pending - 1, start.first)
+  function: _find_start_seq
+  sound: max(config.opt_start_seq, floor)
+  faulty: max(config.opt_start_seq, floor) + (max(config.opt_start_seq, floor) <= store.last_seq)
   killed_by: [C7]
   scenario: concurrent_writes
 
@@ -645,8 +642,8 @@
 - name: limits are not enforced
   story: A stream grows beyond `max_msgs`.
   module: refjs.core.stream.stream
-  function: Stream._enforce_stream_limits
-  insert: return
+  function: Stream._is_over_stream_limits
+  insert: return False
   killed_by: [core]
   scenario: retention
 
@@ -811,8 +808,8 @@
   alias: a key is purged, and its history stays
   story: A rollup removes nothing.
   module: refjs.core.stream.stream
-  function: Stream._roll_up
-  insert: return
+  function: Stream.enforce_limits
+  insert: rollup = b""
   killed_by: [P11]
   scenario: maintenance
 
@@ -837,9 +834,9 @@
 - name: a deleted consumer keeps running
   alias: a consumer is deleted in words only
   story: The deletion is confirmed but not applied.
-  module: refjs.core.replica.replica
-  function: Replica._delete_consumer
-  insert: return ConsumerGone(found=entry.name in self.consumers)
+  module: refjs.core.replica.consumer_changes
+  function: delete_consumer
+  insert: return ConsumerGone(found=entry.name in replica.consumers)
   killed_by: [core]
 
 - name: a request is answered twice
@@ -901,7 +898,7 @@
 - name: an erased message is only removed
   story: The payload of a securely deleted message stays on disk.
   module: refjs.core.jetstream.streams.stream_host
-  function: StreamHost.drain
+  function: StreamHost.follow_up_entry
   sound: self.log.erase(self.replica.erased.pop())
   faulty: self.replica.erased.pop()
   killed_by: [P16]

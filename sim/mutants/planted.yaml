@@ -58,7 +58,7 @@
   story: After a restart or snapshot, a consumer whose filter was changed is not notified when an earlier delivery's message is removed.
   module: refjs.core.replica.replica
   function: Replica._of
-  sound: replica.track_unacked_outside_filters(consumer)
+  sound: finish(replica.track_unacked_outside_filters(consumer))
   faulty: pass
 - name: interest retention drops a message that reached max_deliver
   story: An interest stream removes a message that one consumer gave up on and never acknowledged.
@@ -70,8 +70,8 @@
   story: A replica applies a delivery although the message was removed after the delivery was proposed.
   module: refjs.core.replica.replica
   function: Replica._for_consumer
-  sound: self._still_there(entry.entry)
-  faulty: entry.entry
+  sound: self._still_there(change)
+  faulty: change
 - name: an update does not turn off the publish fast path
   story: After an update adds a size limit or discard new, messages without headers still skip the checks when they are applied.
   module: refjs.core.stream.stream
@@ -122,7 +122,7 @@
   faulty: pass
 - name: a full bucket rejects a put that replaces a value
   story: A discard-new stream at max_bytes rejects a message that would replace an equally large message of its subject.
-  module: refjs.core.stream.stream
+  module: refjs.core.stream.limits
   function: find_limit_error
   sound: and freed < size
   faulty: and freed <= size

@@ -127,8 +127,8 @@
   story: A checkpoint lists the per-message expiry times in sequence order, and a restart uses that list as a heap.
   module: refjs.core.stream.expiry
   function: Expiry.write
-  sound: sorted(self._own)
-  faulty: 'sorted(self._own, key=lambda each: each[1])'
+  sound: when, seq = heappop(heap)
+  faulty: 'when, seq = heap.pop(heap.index(min(heap, key=lambda each: each[1])))'
 
 # Consumers.
 
@@ -137,9 +137,9 @@
 - name: an ack of a redelivery moves the ack floor too far
   story: With ack policy all, the ack floor moves to the consumer sequence of the redelivery instead of the first delivery.
   module: refjs.core.consumer.consumer
-  function: Consumer._ack_through
-  sound: consumer_seq if acknowledged is None else acknowledged.consumer_seq
-  faulty: consumer_seq
+  function: Consumer.acknowledge_through
+  sound: ack_floor.advance_after_ack_all(self.ack_floor, SequenceInfo(first, seq),
+  faulty: ack_floor.advance_after_ack_all(self.ack_floor, SequenceInfo(consumer_seq, seq),
 # A late ack or a delete commits just before the delivery of the same message to a pull request for one message. The
 # request receives neither the next message nor a timeout status.
 - name: a cancelled delivery uses up a pull request
@@ -169,6 +169,6 @@
 - name: a snapshot stores redeliveries as deliveries
   story: A consumer's snapshot holds each message's number of redeliveries, which is restored as its number of deliveries.
   module: refjs.core.consumer.snapshot
-  function: write_consumer
-  sound: writer.u64(count)
-  faulty: writer.u64(count - 1)
+  function: write_consumer_in_steps
+  sound: writer.u64(consumer.deliveries[seq])
+  faulty: writer.u64(consumer.deliveries[seq] - 1)

@@ -34,7 +34,7 @@
 - name: a deposed leader acknowledges an overwritten publish
   story: A server keeps its pending publish acks when it loses leadership, and answers them from the new leader's entries.
   module: refjs.core.jetstream.streams.stream_host
-  function: StreamHost.drain
+  function: StreamHost._stop_serving_if_deposed
   sound: self._acks.forget()
   faulty: pass
 # A stream is updated, and the servers then restart from a meta snapshot. The next update gets a success response, but
@@ -133,8 +133,8 @@
   story: The sweep of an interest stream removes a delivered message once any remaining consumer has acknowledged it.
   module: refjs.core.replica.retention
   function: find_unneeded_messages
-  sound: if not any(consumer.awaits(message.seq) for consumer in consumers)
-  faulty: if not consumers or not all(consumer.awaits(message.seq) for consumer in consumers)
+  sound: not any(consumer.awaits(m.seq) for consumer in candidates[m.subject])
+  faulty: not (candidates[m.subject] and all(consumer.awaits(m.seq) for consumer in candidates[m.subject]))
 
 # Consumers.
 

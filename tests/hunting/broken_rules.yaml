@@ -53,13 +53,13 @@
 
 - name: rule 10
   module: refjs.core.stream.stream
-  sound: self.store.previous_on_subject(message) if scope == b"sub" else self.store.first()
-  faulty: self.store.previous_on_subject(message)
+  sound: message.subject if rollup == b"sub" else ANY_REST
+  faulty: message.subject
 
 - name: rule 11
   module: refjs.core.stream.stream
-  sound: 'if scope == b"sub" and has_wildcards(message.subject):'
-  faulty: 'if False:'
+  sound: self._remove_matching(message.subject if
+  faulty: self._remove_matching((b"_" if has_wildcards(message.subject) else message.subject) if
 
 - name: rule 12
   module: refjs.core.stream.stream
@@ -68,8 +68,9 @@
 
 - name: rule 13
   module: refjs.core.stream.stream
-  sound: '0 < config.max_msgs < len(store) or 0 < config.max_bytes < store.bytes:'
-  faulty: '0 < config.max_msgs < len(store) or 0 < config.max_bytes <= store.bytes:'
+  function: Stream._is_over_stream_limits
+  sound: 0 < config.max_bytes < store.bytes
+  faulty: 0 < config.max_bytes <= store.bytes
 
 - name: rule 14
   module: refjs.core.stream.stream
@@ -77,17 +78,17 @@
   faulty: 'if 0 < ttl < marker_ttl:'
 
 - name: rule 15
-  module: refjs.core.stream.stream
+  module: refjs.core.stream.limits
   sound: 'if 0 < config.max_msgs <= len(store) and yields is None:'
   faulty: 'if 0 < config.max_msgs < len(store) and yields is None:'
 
 - name: rule 16
-  module: refjs.core.stream.stream
+  module: refjs.core.stream.limits
   sound: 'if full and config.discard_new_per_subject and not rolls_up:'
   faulty: 'if full and not rolls_up:'
 
 - name: rule 17
-  module: refjs.core.stream.stream
+  module: refjs.core.stream.limits
   sound: 'if 0 < config.max_bytes < store.bytes + size and freed < size:'
   faulty: 'if 0 < config.max_bytes <= store.bytes + size and freed < size:'
 
@@ -123,13 +124,14 @@
 
 - name: rule 24
   module: refjs.core.stream.stream
-  sound: to_remove = self._matching(entry.subject, seq)
-  faulty: to_remove = self._matching(entry.subject, seq and seq + 1)
+  sound: entry.subject or ANY_REST, seq or self.store.last_seq + 1
+  faulty: entry.subject or ANY_REST, (seq or self.store.last_seq) + 1
 
 - name: rule 25
   module: refjs.core.stream.stream
-  sound: 'return self._remove_messages(to_remove[: max(len(to_remove) - entry.keep, 0)])'
-  faulty: 'return self._remove_messages(to_remove[: max(len(to_remove) - entry.keep - 1, 0)] if entry.keep else to_remove)'
+  function: Stream._purge
+  sound: entry.keep))
+  faulty: entry.keep and entry.keep + 1))
 
 - name: rule 26
   module: refjs.core.stream.stream
@@ -153,7 +155,7 @@
 
 - name: rule 30
   module: refjs.core.stream.stream
-  sound: self._enforce_subject_limits()
+  sound: yield from self._enforce_subject_limits()
   faulty: pass
 
 - name: rule 31
@@ -293,13 +295,13 @@
 
 - name: rule 58
   module: refjs.core.jetstream.streams.direct_get
-  sound: skipped = sum(1 for message in found if message.seq < request.seq)
-  faulty: skipped = 0
+  sound: '[seq for seq in found if seq >= request.seq]'
+  faulty: found
 
 - name: rule 59
   module: refjs.core.jetstream.streams.direct_get
-  sound: pending -= 0 if request.no_hdr else 1
-  faulty: pending -= 0
+  sound: batch.pending -= 0 if batch.request.no_hdr else 1
+  faulty: batch.pending -= 0
 
 - name: rule 60
   module: refjs.core.stream.batch_validation
@@ -413,8 +415,8 @@
 
 - name: rule 82
   module: refjs.core.consumer.consumer
-  sound: acked = self.pending.seqs_up_to(seq) if seq <= self.delivered.stream_seq else []
-  faulty: acked = [seq] if seq in self.pending else []
+  sound: 'while 0 < (acked := self.pending.lowest_stream_seq()) <= seq:'
+  faulty: 'for acked in [seq] if seq in self.pending else []:'
 
 - name: rule 83
   module: refjs.core.consumer.consumer

@@ -49,7 +49,7 @@ def test_search_finds_nothing_on_a_correct_server() -> None:
 @pytest.mark.long
 def test_injected_purge_bug_is_found_and_shrunk() -> None:
     """A purge that keeps one message too many is reported as a purge bug, with a few steps."""
-    number = next(number for number, rule in enumerate(BROKEN) if "to_remove[: max(" in rule.sound)
+    number = next(number for number, rule in enumerate(BROKEN) if "entry.keep + 1" in (rule.faulty or ""))
     causes = _causes(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}")
     assert causes
     for cause in causes:
