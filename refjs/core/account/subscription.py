@@ -22,6 +22,8 @@ class AccountLink(ABC):
 
     def __init__(self, conn: ConnId, remote_name: str, *, to_hub: bool, traces: bool) -> None:
         self.conn = conn
+        self.client: Client | None = None
+        """The connection ``conn``."""
         self.remote_name = remote_name
         self.to_hub = to_hub
         """Whether the remote server is the hub. Such a link serves only this server, not its cluster (LEAF-CLU-001)."""

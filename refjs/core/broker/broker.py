@@ -139,6 +139,7 @@ class Broker:
         self.source = PageSource(
             self.engine, self.clients, self.leafnodes, self.jetstream, process or NoProcessInfo(now)
         )
+        self.engine.receipts.buffers.count_unwritten = self.source.process.pending
         self.source.claimed = self.identities.claimed
         self._info = info = ServerDescription(self.source)
         self.events = SystemEvents(self.source, info)
@@ -474,7 +475,9 @@ class Broker:
         effects += ended
 
     def _flush_connection(self, connection: Connection, effects: list[Effect]) -> None:
-        effects.append(Send(connection.id, b"".join(connection.out)))
+        data = b"".join(connection.out)
+        effects.append(Send(connection.id, data))
+        connection.flushed += len(data)
         connection.out = []
         if connection.out_msgs != connection.out_seen:
             connection.out_seen = connection.out_msgs

@@ -165,7 +165,7 @@ class Node:
             is_querying=self._leader_queries.has_pending,
         )
         self._pulls = self._handovers.pulls
-        self._peer_receipts = PeerReceipts(self.broker.engine.receipts, self._roster)
+        self._peer_receipts = PeerReceipts(self.broker.engine, self._roster)
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)

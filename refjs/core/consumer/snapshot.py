@@ -24,6 +24,14 @@ def write_consumer(writer: Writer, consumer: Consumer) -> None:
 
 def write_consumer_in_steps(writer: Writer, consumer: Consumer) -> Steps[None]:
     """Do what ``write_consumer`` does."""
+    if consumer.unconfirmed:  # An empty name introduces them, so that other consumers keep the encoding of format 10.
+        writer.text("")
+        writer.u64(len(consumer.unconfirmed))
+        for each in consumer.unconfirmed.values():
+            writer.u64(each.seq)
+            writer.u64(each.consumer_seq)
+            writer.u64(each.deliveries)
+            yield 1
     writer.text(consumer.name)
     writer.blob(encode_config(consumer.config))
     writer.i64(consumer.created)

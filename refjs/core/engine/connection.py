@@ -37,6 +37,7 @@ class Connection(Client):
         "connected",
         "cookies",
         "ended",
+        "flushed",
         "greeted",
         "held",
         "held_size",
@@ -125,6 +126,8 @@ class Connection(Client):
         self.out_bytes = 0
         self.out_seen = 0
         """The number of messages that had been sent to the connection as of the last socket write."""
+        self.flushed = 0
+        """The number of bytes that have been passed to the embedder."""
         self.ended = False
         """Whether the broker has finished closing a connection that was marked as ``closing``."""
         self.stopped: Nanos = 0

@@ -1,18 +1,21 @@
 """Tells a consumer when its deliveries have reached the connections of their subscribers (CON-DLV-011).
 
-The embedder writes a turn's output before the next turn, so a local subscriber has its messages one turn after they
-have passed the fsync gate. For a subscriber on another server of the cluster, that server must confirm the same. The
+A message passes the fsync gate, the end of its turn, and the write buffer of its connection. A receipt follows it
+through these stages. For a subscriber on another server of the cluster, that server must confirm the same. The
 question travels behind the messages, because a route keeps their order.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import final
 
 from refjs.core.account.account import Account
+from refjs.core.engine.connection import Connection
 from refjs.core.engine.fsync_gate import FsyncGate
-from refjs.core.engine.timers import Timer, Timers
+from refjs.core.engine.timers import FAR, Timer, Timers
+from refjs.core.engine.write_buffers import WriteBuffers
 from refjs.core.types.units import Nanos, Subject
 
 
@@ -20,10 +23,18 @@ from refjs.core.types.units import Nanos, Subject
 class Receipt:
     """Messages that are on their way. ``on_settled`` is called once, when they have arrived or may have been lost."""
 
-    __slots__ = ("is_lost", "is_settled", "is_synced", "on_settled", "peers")
+    __slots__ = (
+        "account", "connections", "is_lost", "is_settled", "is_synced", "on_buffered", "on_settled", "peers", "targets",
+    )  # fmt: skip
 
     def __init__(self, on_settled: Callable[[], None]) -> None:
         self.on_settled = on_settled
+        self.on_buffered: Callable[[], None] | None = None
+        """Called if the messages have to wait in a write buffer."""
+        self.account = ""
+        self.targets: list[Subject] = []
+        self.connections: dict[Connection, None] = {}
+        """The connections of this server that have not written the messages yet."""
         self.peers: dict[str, None] = {}
         """The other servers that have not confirmed the messages yet."""
         self.is_lost = False
@@ -31,17 +42,20 @@ class Receipt:
         self.is_synced = False
         """Whether the receipt has already waited for the fsync that held its messages back."""
 
-    def add_subscribers(self, account: Account, target: Subject) -> None:
-        """Await the servers of the subscribers of ``target``. Without any subscriber, the messages are lost."""
-        route = account.route(target)
-        routes, shared = [route], route.cross_account
-        if shared is not None:
-            routes += [each.route for each in shared.accounts]
-            routes += [each.route for group in shared.groups for each in group]
-        for each in routes:
-            for members in [each.plain, *each.groups] if each.spreads else []:
-                self.peers.update({member.peer: None for member in members if member.peer})
-        self.is_lost |= not account.has_interest(target)
+    def add_subscribers(self, account: Account, targets: list[Subject]) -> None:
+        """Await the connections and the servers of the subscribers of ``targets``."""
+        self.account, self.targets = account.name, targets
+        for target in targets:
+            route = account.route(target)
+            routes, shared = [route], route.cross_account
+            if shared is not None:
+                routes += [each.route for receivers in [shared.accounts, *shared.groups] for each in receivers]
+            for member in [member for each in routes for group in [each.plain, *each.groups] for member in group]:
+                client = member.client if member.link is None else member.link.client
+                if member.peer:
+                    self.peers[member.peer] = None
+                elif isinstance(client, Connection):
+                    self.connections[client] = None
 
     def settle(self) -> None:
         """Report the result, unless it has been reported before."""
@@ -55,7 +69,9 @@ class Receipts:
     """The open receipts of one server. ``ask_peer`` sends a numbered question to another server."""
 
     def __init__(self, timers: Timers, fsyncs: FsyncGate) -> None:
-        self.ask_peer: Callable[[str, int], None] = _ask_nobody
+        self.ask_peer: Callable[[str, int, Receipt], None] = _ask_nobody
+        self.buffers = WriteBuffers(timers)
+        self._buffered: dict[Receipt, None] = {}
         self._timers = timers
         self._timer = Timer(self._settle_or_ask_peers)
         self._queued: list[tuple[int, Receipt]] = []
@@ -64,8 +80,8 @@ class Receipts:
         self._held: list[tuple[int, Receipt]] = []
         """The receipts whose messages may be waiting for an fsync, each after the ticket of that fsync."""
         self._number = 0
-        self._asked: dict[str, dict[int, tuple[Nanos, list[Receipt]]]] = {}
-        """The time and the receipts of each unanswered question, by server and number."""
+        self._asked: dict[str, dict[int, tuple[Nanos, Receipt]]] = {}
+        """The time and the receipt of each unanswered question, by server and number."""
 
     def add(self, receipt: Receipt) -> None:
         """Open a receipt for messages that have just been queued."""
@@ -78,22 +94,39 @@ class Receipts:
         self._queued = self._queued[len(written) :]
         if self._queued:
             self._timers.set_for_next_turn(self._timer)
-        self._number += 1
         for receipt in written:
             if self._fsyncs.has_held() and not receipt.is_synced:
                 self._held.append((self._fsyncs.needed, receipt))
-            elif receipt.is_lost or not receipt.peers:
-                receipt.settle()
             else:
-                self._ask_peers(receipt, now)
+                self._await_buffers(receipt, now)
+
+    def _await_buffers(self, receipt: Receipt, now: Nanos) -> None:
+        receipt.connections = {each: None for each in receipt.connections if self.buffers.count_unwritten(each.id)}
+        if not receipt.connections:
+            self._ask_peers(receipt, now)
+            return
+        self._buffered[receipt] = None
+        for connection in receipt.connections:
+            self.buffers.call_when_written(connection, partial(self._record_written, receipt, connection), now)
+        if receipt.on_buffered is not None:
+            receipt.on_buffered()
+
+    def _record_written(self, receipt: Receipt, connection: Connection, now: Nanos | None) -> None:
+        del receipt.connections[connection]
+        if now is None:
+            receipt.is_lost = True
+        if not receipt.connections:
+            del self._buffered[receipt]
+            self._ask_peers(receipt, now or 0)
 
     def _ask_peers(self, receipt: Receipt, now: Nanos) -> None:
+        if receipt.is_lost or not receipt.peers:
+            receipt.settle()
+            return
+        self._number += 1
         for peer in receipt.peers:
-            questions = self._asked.setdefault(peer, {})
-            if self._number not in questions:
-                questions[self._number] = now, []
-                self.ask_peer(peer, self._number)
-            questions[self._number][1].append(receipt)
+            self._asked.setdefault(peer, {})[self._number] = now, receipt
+            self.ask_peer(peer, self._number, receipt)
 
     def resume_after_fsync(self) -> None:
         """Let the receipts wait for one more turn, because an fsync has just released messages in this one."""
@@ -106,26 +139,34 @@ class Receipts:
                 receipt.is_synced = True
                 self.add(receipt)
 
-    def record_answer(self, peer: str, number: int) -> None:
-        """Record that ``peer`` has written everything that preceded a question to its clients."""
-        for receipt in self._asked.get(peer, {}).pop(number, (0, []))[1]:
+    def record_answer(self, peer: str, number: int, *, is_lost: bool) -> None:
+        """Record whether ``peer`` has written the messages of a question to its clients."""
+        question = self._asked.get(peer, {}).pop(number, None)
+        if question is not None:
+            receipt = question[1]
             del receipt.peers[peer]
-            if not receipt.peers:
+            receipt.is_lost |= is_lost
+            if is_lost or not receipt.peers:
                 receipt.settle()
+
+    def wait_for_answer(self, peer: str, number: int) -> None:
+        """Record that ``peer`` has received a question, so that no delay of its answer counts as a loss."""
+        questions = self._asked.get(peer, {})
+        if number in questions:
+            questions[number] = FAR, questions[number][1]
 
     def lose_peer(self, peer: str) -> None:
         """Give up the messages that were on their way to ``peer``."""
-        for _, receipt in self._queued:
+        for receipt in [*[receipt for _, receipt in self._queued], *self._buffered]:
             receipt.is_lost |= peer in receipt.peers
-        for _, receipts in self._asked.pop(peer, {}).values():
-            for receipt in receipts:
-                receipt.is_lost = True
-                receipt.settle()
+        for _, receipt in self._asked.pop(peer, {}).values():
+            receipt.is_lost = True
+            receipt.settle()
 
     def has_question_before(self, peer: str, time: Nanos) -> bool:
-        """Return whether ``peer`` has not answered a question that was sent before ``time``."""
-        return next(iter(self._asked.get(peer, {}).values()), (time, []))[0] < time
+        """Return whether ``peer`` has not reacted to a question that was sent before ``time``."""
+        return any(at < time for at, _ in self._asked.get(peer, {}).values())
 
 
-def _ask_nobody(_peer: str, _number: int) -> None:
+def _ask_nobody(_peer: str, _number: int, _receipt: Receipt) -> None:
     raise AssertionError("a standalone server has no subscribers on other servers")

@@ -11,7 +11,10 @@ from typing import Final
 import pytest
 
 from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.testing.virtual import VirtualServer
+from tests.core.replica.test_damage import request
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 pytestmark = pytest.mark.req("CON-DLV-011")
@@ -105,3 +108,47 @@ def test_interest_stream_keeps_a_message_until_its_delivery_is_confirmed() -> No
     net.run(10 * SECOND)
     assert list_deliveries(client) == [(b"1", b"1", b"1")] * 2
     assert client.api("STREAM.INFO.S")["state"]["messages"] == 0
+
+
+@pytest.mark.parametrize("is_local", [True, False], ids=["leader", "follower"])
+@pytest.mark.parametrize("drains", [True, False], ids=["drains", "stops"])
+def test_delivery_in_a_write_buffer_is_not_confirmed(*, is_local: bool, drains: bool) -> None:
+    """A slow subscriber causes no repeat, but the stop of its server does."""
+    net, client = start_consuming(POLICIES["none"])
+    if is_local:
+        client.leave()
+        client = net.connect(net.leader(STREAM))
+        client.sub("out")
+    other = net.connect(net.followers(STREAM)[1])
+    net.run(SECOND)
+    buffers = net.nodes[client.server].broker.engine.receipts.buffers
+    buffers.count_unwritten = lambda _conn: 10
+    other.store("S", b"x")
+    net.run(9 * SECOND)
+    assert other.api("STREAM.INFO.S")["state"]["messages"] == 1
+    if drains:
+        buffers.count_unwritten = lambda _conn: 0
+    else:
+        net.stop(client.server)
+        other.sub("out")
+    net.run(10 * SECOND)
+    assert list_deliveries(client if drains else other) == [(b"1", b"1", b"1")]
+    assert other.api("STREAM.INFO.S")["state"]["messages"] == 0
+
+
+def test_checkpoint_of_a_standalone_server_keeps_an_unconfirmed_delivery() -> None:
+    """The message is still in the subscriber's write buffer when the server shuts down."""
+    server = VirtualServer(disk=MemoryDisk())
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S"})
+    config = {"durable_name": "C", "ack_policy": "none", "deliver_subject": "out"}
+    request(server, b"$JS.API.CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
+    request(server, b"S", "x")
+    server.broker.engine.receipts.buffers.count_unwritten = lambda _conn: 10
+    deliveries = []
+    for _ in range(3):
+        client = server.connect()
+        client.send(b"CONNECT {}\r\nSUB out 1\r\n")
+        server.advance(20 * SECOND)
+        deliveries.append(client.receive().count(b"$JS.ACK.S.C.1.1.1."))
+        server.restart()
+    assert deliveries == [1, 1, 0]

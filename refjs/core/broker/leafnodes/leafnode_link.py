@@ -63,6 +63,7 @@ class LeafLink(AccountLink):
         traces = neighbour.protocol >= _TRACING_PROTOCOL
         super().__init__(connection.id, neighbour.name, to_hub=neighbour.is_hub, traces=traces)
         self.connection = connection
+        self.client = connection
         self.neighbour = neighbour
         self.outgoing = LeafPermissions()
         self.incoming = LeafPermissions()

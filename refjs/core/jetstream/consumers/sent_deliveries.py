@@ -82,8 +82,8 @@ class SentDeliveries:
             for delivery in deliveries:
                 self._repeats.pop(delivery.seq, None)
         receipt = Receipt(self._confirm_or_repeat)
-        for target in dict.fromkeys(targets):
-            receipt.add_subscribers(account, target)
+        receipt.add_subscribers(account, list(dict.fromkeys(targets)))
+        receipt.is_lost = not all(account.has_interest(each) for each in receipt.targets)
         self._await_receipt(receipt)
 
     def drop_stale_repeats(self) -> None:
