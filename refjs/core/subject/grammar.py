@@ -94,13 +94,15 @@ def matches(pattern: Subject, literal: Subject) -> bool:
     In ``literal``, the tokens ``*`` and ``>`` are treated as ordinary tokens. A literal with an empty token matches no
     pattern (PRO-SUB-003).
     """
+    if len(pattern) > len(literal):  # A wildcard is no longer than a token, so a huge pattern costs nothing.
+        return False
     given = literal.split(DOT)
     return b"" not in given and matches_tokens(pattern, given)
 
 
 def matches_tokens(pattern: Subject, given: list[bytes]) -> bool:
     """Return whether ``pattern`` matches the tokens of a subject. An empty token counts like any other token."""
-    wanted = pattern.split(DOT)
+    wanted = pattern.split(DOT, len(given))
     if wanted[-1] == ANY_REST:
         if len(given) < len(wanted):
             return False
@@ -127,7 +129,8 @@ def patterns_overlap(first: Subject, second: Subject) -> bool:
 
 def is_subset(inner: Subject, outer: Subject) -> bool:
     """Return whether every literal subject that matches ``inner`` also matches ``outer``."""
-    narrow, wide = inner.split(DOT), outer.split(DOT)
+    most = min(len(inner), len(outer)) + 1  # The shorter pattern has no more tokens than this.
+    narrow, wide = inner.split(DOT, most), outer.split(DOT, most)
     for index, token in enumerate(wide):
         if index == len(narrow):
             return False

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 import pytest
 
 from refjs.core.replica.stream_bodies import StreamBodies
@@ -10,7 +12,7 @@ from refjs.core.storage.segments import Segments
 from refjs.core.stream import paging, search
 from refjs.core.stream.search import count_matching, find_next_message
 from refjs.core.stream.store import MessageStore
-from refjs.core.subject.grammar import matches
+from refjs.core.subject.grammar import is_subset, matches
 from refjs.core.types.config import StorageKind
 from refjs.core.types.steps import finish
 
@@ -65,3 +67,17 @@ def test_rare_subject_is_found_without_matching_every_message(*, is_on_disk: boo
     assert found is None
     assert end >= 500
     assert len(asked) <= 32 + len(store.subjects)
+
+
+@pytest.mark.parametrize("ending", [b"*", b">"])
+def test_filter_with_100_000_wildcards_is_not_split_for_each_subject(ending: bytes) -> None:
+    """Such a filter matches nothing. Splitting it allocates 800 KB, and took a millisecond per message."""
+    store, pattern = _filled(8000, is_on_disk=False), b"*." * 100_000 + ending
+    tracemalloc.start()
+    found = [matches(pattern, b"a.b"), is_subset(b"a.b", pattern), is_subset(pattern, b"a.*")]
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+
+    assert found == [False] * 3
+    assert peak < 2 * len(pattern)
+    assert finish(find_next_message(store, [pattern], 2)) is None
