@@ -13,6 +13,6 @@ docs/internals/README.md describes the layers. A package may import only from pa
 
 from refjs.support.former_names import install_import_hook
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 install_import_hook()

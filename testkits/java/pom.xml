@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>refjs</groupId>
   <artifactId>refjs-test</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <description>Gives each test its own JetStream test server</description>
   <properties>
     <maven.compiler.source>11</maven.compiler.source>
