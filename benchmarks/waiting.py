@@ -25,7 +25,7 @@ from benchmarks.cases import PERIODIC_FSYNC, Target
 from benchmarks.client import Client, ServerGoneError
 from refjs.testing.peer import ServerNotReadyError, ServerProcess
 
-_STREAM: Final = "WAITING"
+STREAM: Final = "WAITING"
 _PAYLOAD: Final = b"x" * 128
 _WINDOW: Final = 4096
 _BLOCK: Final = 512
@@ -129,7 +129,7 @@ def _while_pinging(port: int, work: Callable[[], None]) -> Waits:
     return Waits(taken[len(taken) // 2], taken[len(taken) * 999 // 1000], taken[-1], 1000 * (ended - started))
 
 
-class _Large:
+class Large:
     """The large things, each done by one client on a stream with ``count`` messages."""
 
     def __init__(self, client: Client, storage: str, count: int, subjects: int) -> None:
@@ -138,14 +138,14 @@ class _Large:
         self._count = count
         self._subjects = subjects
         self._is_there = False
+        self.config: dict[str, object] = {"name": STREAM, "subjects": ["w.>"], "storage": storage, "max_msgs": -1}
 
     def fill(self) -> None:
         """Begin a new stream and publish all messages, each subject in its turn."""
         if self._is_there:
             self.delete()
         self._is_there = True
-        config = {"name": _STREAM, "subjects": ["w.>"], "storage": self._storage, "max_msgs": -1}
-        self._client.request(f"STREAM.CREATE.{_STREAM}", config)
+        self._client.request(f"STREAM.CREATE.{STREAM}", self.config)
         frames = [
             b"PUB w.%d.%d %b %d\r\n%b\r\n" % (each % 10, each, _ACKS, len(_PAYLOAD), _PAYLOAD)
             for each in range(self._subjects)
@@ -181,11 +181,11 @@ class _Large:
 
     def info(self) -> None:
         """Ask for the subjects and their counts."""
-        self._client.request(f"STREAM.INFO.{_STREAM}", {"subjects_filter": ">"})
+        self._client.request(f"STREAM.INFO.{STREAM}", {"subjects_filter": ">"})
 
     def _consume(self, name: str, **config: object) -> None:
         whole = {"durable_name": name, "ack_policy": "explicit", **config}
-        self._client.request(f"CONSUMER.CREATE.{_STREAM}.{name}", {"stream_name": _STREAM, "config": whole})
+        self._client.request(f"CONSUMER.CREATE.{STREAM}.{name}", {"stream_name": STREAM, "config": whole})
 
     def last_per_subject(self) -> None:
         """Make a consumer of the last message of each subject."""
@@ -202,7 +202,7 @@ class _Large:
         client = self._client
         client.send(b"SUB _INBOX.backup 5\r\n")
         body = b'{"deliver_subject":"_INBOX.backup"}'
-        client.send(b"PUB $JS.API.STREAM.SNAPSHOT.%b _INBOX.none %d\r\n%b\r\n" % (_STREAM.encode(), len(body), body))
+        client.send(b"PUB $JS.API.STREAM.SNAPSHOT.%b _INBOX.none %d\r\n%b\r\n" % (STREAM.encode(), len(body), body))
         rest = b""
         while True:
             rest += client.receive()
@@ -223,31 +223,31 @@ class _Large:
 
     def purge_subjects(self) -> None:
         """Purge a tenth of the subjects."""
-        self._client.request(f"STREAM.PURGE.{_STREAM}", {"filter": "w.3.*"})
+        self._client.request(f"STREAM.PURGE.{STREAM}", {"filter": "w.3.*"})
 
     def shrink(self) -> None:
         """Halve the stream by a limit."""
-        config = {"name": _STREAM, "subjects": ["w.>"], "storage": self._storage, "max_msgs": self._count // 2}
-        self._client.request(f"STREAM.UPDATE.{_STREAM}", config)
+        config = {"name": STREAM, "subjects": ["w.>"], "storage": self._storage, "max_msgs": self._count // 2}
+        self._client.request(f"STREAM.UPDATE.{STREAM}", config)
 
     def list_deleted(self) -> None:
         """Ask for the sequences that are missing."""
-        self._client.request(f"STREAM.INFO.{_STREAM}", {"deleted_details": True})
+        self._client.request(f"STREAM.INFO.{STREAM}", {"deleted_details": True})
 
     def fit_subjects(self) -> None:
         """Leave one message in ten by a limit of each subject."""
         limit = max(self._count // self._subjects // 20, 1)
-        config = {"name": _STREAM, "subjects": ["w.>"], "storage": self._storage, "max_msgs_per_subject": limit}
-        self._client.request(f"STREAM.UPDATE.{_STREAM}", config)
+        config = {"name": STREAM, "subjects": ["w.>"], "storage": self._storage, "max_msgs_per_subject": limit}
+        self._client.request(f"STREAM.UPDATE.{STREAM}", config)
 
     def purge(self) -> None:
         """Purge everything."""
-        self._client.request(f"STREAM.PURGE.{_STREAM}", {})
+        self._client.request(f"STREAM.PURGE.{STREAM}", {})
 
     def delete(self) -> None:
         """Delete the stream."""
         self._is_there = False
-        self._client.request(f"STREAM.DELETE.{_STREAM}", {})
+        self._client.request(f"STREAM.DELETE.{STREAM}", {})
 
 
 def _messages(info: dict[str, object]) -> int:
@@ -256,19 +256,19 @@ def _messages(info: dict[str, object]) -> int:
     return int(state["messages"])
 
 
-THINGS: Final[dict[str, Callable[[_Large], None]]] = {
-    "nothing large": _Large.nothing,
-    "110,000 publishes without waiting": _Large.burst,
-    "info with all subjects": _Large.info,
-    "consumer with last_per_subject": _Large.last_per_subject,
-    "consumer of a tenth of the subjects": _Large.filtered,
-    "backup of the stream": _Large.backup,
-    "purge of a tenth of the subjects": _Large.purge_subjects,
-    "info with all deleted messages": _Large.list_deleted,
-    "update of a limit that removes half": _Large.shrink,
-    "purge of everything": _Large.purge,
-    "deletion of the stream": _Large.delete,
-    "update of a limit of each subject": _Large.fit_subjects,  # the last one: not all servers get it done
+THINGS: Final[dict[str, Callable[[Large], None]]] = {
+    "nothing large": Large.nothing,
+    "110,000 publishes without waiting": Large.burst,
+    "info with all subjects": Large.info,
+    "consumer with last_per_subject": Large.last_per_subject,
+    "consumer of a tenth of the subjects": Large.filtered,
+    "backup of the stream": Large.backup,
+    "purge of a tenth of the subjects": Large.purge_subjects,
+    "info with all deleted messages": Large.list_deleted,
+    "update of a limit that removes half": Large.shrink,
+    "purge of everything": Large.purge,
+    "deletion of the stream": Large.delete,
+    "update of a limit of each subject": Large.fit_subjects,  # the last one: not all servers get it done
 }
 _ON_A_FULL_STREAM: Final = ("deletion of the stream", "update of a limit of each subject")
 """What comes behind a thing that leaves little of the stream."""
@@ -286,7 +286,7 @@ def main() -> int:
     found: dict[str, Waits] = {}
     with Client(port) as client:
         client.socket.settimeout(_TIMEOUT_SECONDS)
-        large = _Large(client, storage, count, subjects)
+        large = Large(client, storage, count, subjects)
         for name, work in THINGS.items():
             if only in name:
                 if not found or name in _ON_A_FULL_STREAM:
