@@ -54,6 +54,7 @@ from refjs.core.cluster.messages import (
     ServerStatus,
 )
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.peer_outputs import PeerOutputs
 from refjs.core.cluster.peer_receipts import PeerReceipts
 from refjs.core.cluster.placement import DISK_FULL
 from refjs.core.cluster.recovery.damaged_replicas import hand_over_if_jetstream_disabled, recover_damaged_replicas
@@ -147,14 +148,7 @@ class Node:
             self._cluster_view.rules = read_stored_rules(self._logs.groups[META])
             self._storage_limits = StorageLimits(self._logs, jetstream)
             MetadataRequests(self.broker.engine, jetstream, jetstream.streams, self._find_online_server_id)
-        accounts = self.broker.accounts.by_name
-        self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
-        self.broker.accounts.watchers.append(self._interest)
-        if cluster.routes_time_out:
-            self._interest.outlasts_silence, self._interest.silenced = (
-                self._should_keep_silent_peer_interest,
-                self._fail_over_from_lost_peer,
-            )
+        self._interest = self._watch_interest(others, rng.next64(), now)
         self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing, self._cluster_view.consumer_lists)
         self._handovers = Handovers(
             self.broker,
@@ -166,6 +160,7 @@ class Node:
         )
         self._pulls = self._handovers.pulls
         self._peer_receipts = PeerReceipts(self.broker.engine, self._roster)
+        self._peer_outputs = PeerOutputs(self.broker.engine.outputs, self._roster)
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
@@ -179,6 +174,14 @@ class Node:
         self._on_members_final: list[GroupMembersFinal] = []
         self._lagging: list[Group] = []
         """The Raft groups that have more committed entries than one call to ``step`` can apply."""
+
+    def _watch_interest(self, others: list[ServerId], seed: int, now: Nanos) -> ClusterInterest:
+        interest = ClusterInterest(self.cluster.me, seed, others, self.broker.accounts.by_name, self._outgoing, now)
+        self.broker.accounts.watchers.append(interest)
+        if self.cluster.routes_time_out:
+            interest.outlasts_silence = self._should_keep_silent_peer_interest
+            interest.silenced = self._fail_over_from_lost_peer
+        return interest
 
     # -- turns --------------------------------------------------------------------------------------------------
 
@@ -364,6 +367,7 @@ class Node:
             self._accounts.load_advertised_accounts(message)
             if isinstance(message, InterestSnapshot):  # The route is new, or has lost messages.
                 self.broker.engine.receipts.lose_peer(message.sender)
+                self._peer_outputs.forget_peer(message.sender)
         elif isinstance(message, ServerStatus):
             self._roster.receive(message, now)
             self._accounts.mark_peer_online(message.sender)
@@ -386,6 +390,8 @@ class Node:
             return  # The client may have repeated the request through another server long ago (CLU-RD-006).
         if account is not None and routed.traced is None:
             self.broker.engine.router.receive_routed(account, routed)
+            if self.broker.engine.outputs.full:
+                self._peer_outputs.report_if_blocked(account, routed)
         elif account is not None and routed.traced is not None:
             tracing.deliver_routed_traced_message(self.broker.engine, account, routed, routed.traced)
 
@@ -394,6 +400,8 @@ class Node:
             self._handovers.store_sessions_from_leader(note)
         elif note.topic in (Topic.RECEIPT_REQUEST.value, Topic.RECEIPT.value):
             self._peer_receipts.receive(note)
+        elif note.topic in (Topic.OUTPUT_FULL.value, Topic.OUTPUT_DRAINED.value):
+            self._peer_outputs.receive(note)
         elif note.topic == Topic.REMOVED.value:
             self._logs.is_removed = True
         elif self._storage_limits is None or self._storage_limits.should_accept_replica_note(note):
@@ -433,6 +441,7 @@ class Node:
 
     def _fail_over_from_lost_peer(self, peer: ServerId) -> None:
         self.broker.engine.receipts.lose_peer(peer)
+        self._peer_outputs.forget_peer(peer)
         if not self.cluster.fails_over_at_once:
             return
         now = self._logs.now

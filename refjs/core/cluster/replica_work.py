@@ -32,6 +32,9 @@ class Topic(IntEnum):
     RECEIPT_REQUEST = 9
     RECEIPT = 10
     """These two notes belong to no group (``cluster.peer_receipts``). They need ``RULES_11``."""
+    OUTPUT_FULL = 11
+    OUTPUT_DRAINED = 12
+    """These two notes belong to no group either (``cluster.peer_outputs``)."""
 
 
 @final

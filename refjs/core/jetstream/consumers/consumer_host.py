@@ -513,7 +513,7 @@ class ConsumerHost(Worker):
         order.limits = self.engine.turn.limits
         if self._unmatched_revision == self.consumer.revision:
             order.unmatched = self._unmatched
-        if self.engine.outputs.full:
+        if self.engine.outputs.full or self.engine.outputs.full_at_peers:
             order.is_blocked = partial(self.engine.outputs.is_blocked, self.account)
         config = self.group.replica.stream.config
         order.has_origin = config.mirror is not None or len(config.sources) > 0
