@@ -24,7 +24,7 @@ SIZE: Final = 300
 FACTOR: Final = 10
 LIMITS: Final = TurnLimits(work=8, size=2 * BODY_SIZE)
 _SIZES: Final = {
-    "refjs.core.stream.message_index": {"ROWS": 64, "_LOADED_MAX": 4},
+    "refjs.core.stream.message_index": {"ROWS": 64, "_LOADED_MAX": 4, "_SEPARATED_MAX": 512},
     "refjs.core.stream.store": {"CACHED_MAX": 64, "CACHED_BYTES_MAX": 2 * BODY_SIZE},
     "refjs.core.stream.paging": {"_KEPT": 48, "_SPILLED_PER_STEP": 16},
     "refjs.core.stream.incremental_state": {"_FREED_AT_ONCE": 64},

@@ -172,7 +172,9 @@ OPERATIONS: Final = {
     "purge, rare filter": Operation(_request("STREAM.PURGE.S", {"filter": "s.*.x"})),
     "purge, keep": Operation(_request("STREAM.PURGE.S", {"keep": 1})),
     "purge, filter and keep": Operation(_request("STREAM.PURGE.S", {"filter": "s.many.*", "keep": 1})),
-    "purge, filter and large keep": Operation(_request("STREAM.PURGE.S", {"filter": "s.many.*", "keep": 100})),
+    "purge, filter and large keep": Operation(
+        lambda state: state.require("STREAM.PURGE.S", {"filter": "s.many.*", "keep": state.size // 6})
+    ),
     "purge, seq": Operation(lambda state: state.require("STREAM.PURGE.S", {"seq": state.count})),
     "message get, seq": Operation(_request("STREAM.MSG.GET.S", {"seq": 1}), is_small=True),
     "message get, last": Operation(_request("STREAM.MSG.GET.S", {"last_by_subj": "s.first.x"}), is_small=True),

@@ -149,8 +149,6 @@ class Broker:
 
             ClaimRequests(self.engine, info, self.identities.claimed, self.identities.lookups)
         self._sync_timer = Timer(self._on_fsync_timer)
-        self._continuation = Timer(lambda _now: None)
-        """Asks for another turn, in which the remaining workers run."""
         self._measure_at: Nanos = 0
         self._awaited_ticket = 0
         """The ID of the fsync request that must complete before the logs can reclaim disk space.
@@ -413,7 +411,7 @@ class Broker:
             for at, worker in enumerate(awake):
                 if engine.turn.is_spent:
                     engine.awake = awake[at:] + engine.awake
-                    engine.timers.set_for_next_turn(self._continuation)
+                    engine.timers.request_next_turn()
                     return
                 engine.turn.spend(1)
                 worker.awake = False

@@ -194,7 +194,7 @@ class PendingSet:
 
     def _find_first_on_original_timer(self) -> Pending | None:
         """Return the first message in delivery order whose original ack timer is still running."""
-        row, at = self._row, self._next_at
+        row, at = self._row, max(self._next_at, self._lowest_at)
         while at < len(row):
             pending = row[at]
             if not pending.is_removed and not pending.is_timed and not (self._due and pending.seq in self._due):

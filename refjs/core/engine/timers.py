@@ -61,6 +61,7 @@ class Timers:
         """The size of the timer heap at which stale entries are next removed."""
         self.next_turn: list[Timer] = []
         """The timers that become due when the current turn ends."""
+        self._wake_up = Timer(_noop_callback)
         self.turns = 0
         """The number of turns that have ended with such a timer."""
 
@@ -84,6 +85,10 @@ class Timers:
         """Let ``timer`` fire in the next turn. That turn is due at once, so the clock does not have to advance."""
         self.set(timer, FAR)
         self.next_turn.append(timer)
+
+    def request_next_turn(self) -> None:
+        """Make the next turn due at once, although no timer needs it."""
+        self.set_for_next_turn(self._wake_up)
 
     def end_turn(self, now: Nanos) -> None:
         """Make the timers due that have waited for the next turn, unless they were set again meanwhile."""
@@ -170,4 +175,4 @@ class Timers:
 
 
 def _noop_callback(_now: Nanos) -> None:
-    """Do nothing. This function replaces the callback of a dropped timer."""
+    """Do nothing. This function also replaces the callback of a dropped timer."""

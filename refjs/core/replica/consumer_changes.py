@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from refjs.core.consumer.consumer import Applied, Consumer, Start, patterns_of
 from refjs.core.consumer.entries import Reconfigure, Reset
@@ -12,13 +12,37 @@ from refjs.core.replica.entries import CreateConsumer, DeleteConsumer
 from refjs.core.replica.outcomes import ConsumerGone, ConsumerMade
 from refjs.core.replica.start_position import find_start
 from refjs.core.stream.search import count_matching, list_last_per_subject
+from refjs.core.stream.stream import Stream
 from refjs.core.types.config import Retention
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.steps import Steps, split_into_chunks
-from refjs.core.types.units import Seq
+from refjs.core.types.units import Seq, Subject
 
-if TYPE_CHECKING:
-    from refjs.core.replica.replica import Replica
+
+class Replica(Protocol):
+    """The members of ``replica.Replica`` that a change to a consumer needs, which are described there."""
+
+    stream: Stream
+    consumers: dict[str, Consumer]
+    strayed: dict[str, Consumer]
+
+    def index_consumer(self, consumer: Consumer) -> None:
+        """Add the consumer's filters to the index."""
+
+    def unindex_consumer(self, consumer: Consumer) -> None:
+        """Remove the consumer's filters from the index."""
+
+    def track_unacked_outside_filters(self, consumer: Consumer) -> Steps[None]:
+        """Add the consumer to ``strayed`` if necessary."""
+
+    def find_retaining_consumers(self, subject: Subject) -> tuple[Consumer, ...]:
+        """Return the consumers that keep a message on ``subject``."""
+
+    def without(self, name: str) -> retention.Interested:
+        """Return ``find_retaining_consumers`` without one consumer."""
+
+    def report_removals(self) -> Steps[None]:
+        """Tell the consumers of the removed messages."""
 
 
 def create_consumer(replica: Replica, entry: CreateConsumer) -> Steps[ConsumerMade]:

@@ -33,6 +33,7 @@ CACHED_MAX: Final = 4096
 CACHED_BYTES_MAX: Final = 4 << 20
 """The number of newly cached body bytes above which a disk-backed message store moves messages to disk."""
 
+_PROBES: Final = 16
 _MEMORY_OVERHEAD: Final = 16
 _FILE_OVERHEAD: Final = 30
 _FILE_HEADER_OVERHEAD: Final = 4
@@ -411,12 +412,23 @@ class MessageStore(Home):
             if found:
                 return self.get(found)
             seq = pages.end
-        while seq <= self.last_seq:
+        for _ in range(_PROBES):
+            if seq > self.last_seq:
+                return None
             message = cached.get(seq)
             if message is not None:
                 return message
             seq = self.gaps.land(seq + 1)
-        return None
+        return cached.get(self._find_end_of_hole(seq))
+
+    def _find_end_of_hole(self, seq: Seq) -> Seq:
+        """Return the first cached sequence from ``seq``, or 0. Removals can leave a hole of any length before it."""
+        cached = self.cached
+        found = next(filter(cached.__contains__, range(seq, min(seq + len(cached), self.last_seq + 1))), 0)
+        if found or not cached or next(reversed(cached)) < seq:
+            return found
+        seqs = list(cached)
+        return seqs[bisect_left(seqs, seq)]
 
     def messages_between(self, start: Seq, end: Seq, is_wanted: Callable[[Subject], bool]) -> list[StoredMessage]:
         """Return the messages in ``[start, end)`` whose subject satisfies ``is_wanted``."""

@@ -25,8 +25,6 @@ class BackgroundWork:
 
     def _spill_to_disk(self, _now: Nanos) -> None:
         """Move older messages out of memory, after replies have been sent and the fsync of new messages has started."""
-        if self._host.pause.is_on:  # The timer is set again after the pause.
-            return
         try:
             paging.make_room(self._host.replica.stream.store)
         except DiskError as error:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Receiver, Subscription
 from refjs.core.api_json.delivery_requests import DirectGetRequest, decode_direct_get, decode_direct_get_by_subject
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
+from refjs.core.jetstream.streams.stream_pause import PausedStream
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.search import count_matching, find_next_for_get, first_seq_since_time, select, select_in_steps
 from refjs.core.subject.grammar import has_wildcards
@@ -18,9 +19,6 @@ from refjs.core.types.steps import Steps
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Seq, Subject
 from refjs.core.wire import headers
-
-if TYPE_CHECKING:
-    from refjs.core.jetstream.streams.stream_pause import PausedStream
 
 _TOKENS: Final = 5
 _SUBJECTS_MAX: Final = 1024

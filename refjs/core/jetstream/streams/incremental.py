@@ -30,7 +30,7 @@ from refjs.core.engine.read_gate import PURGE, UPDATE
 from refjs.core.engine.timers import FAR, Timer
 from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
-from refjs.core.jetstream.streams.stream_pause import PausedStream
+from refjs.core.jetstream.streams.group_restore import RestoringGroup
 from refjs.core.replica.entries import (
     BeginRemoval,
     DeleteConsumer,
@@ -53,7 +53,7 @@ from refjs.core.types.units import Nanos, Seq
 _EVERY_SUBJECT: Final = frozenset({b"", b">"})
 
 
-class SweptStream(PausedStream):
+class SweptStream(RestoringGroup):
     """The operations that large removals need from a stream's host."""
 
     quota: AccountQuota

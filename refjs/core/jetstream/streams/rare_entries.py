@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, assert_never
+from abc import abstractmethod
+from typing import assert_never
 
 from refjs.core.consumer.consumer import Consumer
+from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
+from refjs.core.jetstream.streams.incremental import SweptStream
+from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
+from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.stream_reports import publish_terminated
+from refjs.core.jetstream.streams.subject_mapping import SubjectMapping
 from refjs.core.replica.entries import (
     Adopt,
     BeginRemoval,
@@ -40,12 +47,38 @@ from refjs.core.stream.entries import (
 from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
 from refjs.core.types.units import Seq
 
-if TYPE_CHECKING:
-    from refjs.core.jetstream.streams.stream_host import StreamHost
+
+class ServedStream(SweptStream):
+    """What the follow-up of a rare entry needs from the stream's host."""
+
+    consumers: dict[str, ConsumerHost]
+    expiry: ExpiryTimer
+    scheduler: Scheduler
+    mapping: SubjectMapping | None
+
+    @abstractmethod
+    def follow_up_entry(self, index: int, entry: GroupEntry, before: Seq, outcome: GroupOutcome) -> None:
+        """Do what follows from an applied entry. ``before`` is the stream's last sequence before it."""
+
+    @abstractmethod
+    def on_message_stored(self, stored: Stored) -> None:
+        """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
+
+    @abstractmethod
+    def on_removal_or_config_change(self, entry: RareEntry) -> None:
+        """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
+
+    @abstractmethod
+    def start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
+        """Start to serve a consumer, or apply its updated configuration."""
+
+    @abstractmethod
+    def leader_advisory_publisher(self) -> LeaderAdvisories:
+        """Return the publisher of leader advisories for this stream and its consumers."""
 
 
 def finish_entry(
-    host: StreamHost, index: int, entry: GroupEntry, before: Seq, steps: Steps[GroupOutcome]
+    host: ServedStream, index: int, entry: GroupEntry, before: Seq, steps: Steps[GroupOutcome]
 ) -> Steps[None]:
     """Run the steps of an entry, and the parts of its follow-up that grow with the number of removed messages."""
     replica = host.replica
@@ -66,7 +99,7 @@ def finish_entry(
         _on_marker_stored(host, marker)
 
 
-def _on_marker_stored(host: StreamHost, marker: Stored) -> None:
+def _on_marker_stored(host: ServedStream, marker: Stored) -> None:
     """Wake the consumers of a delete marker, and republish it if configured."""
     if host.leading:
         for consumer in host.replica.consumers_for_subject(marker.message.subject):
@@ -75,7 +108,7 @@ def _on_marker_stored(host: StreamHost, marker: Stored) -> None:
             host.mapping.republish_message(marker)
 
 
-def follow_up_rare_entry(host: StreamHost, entry: RareEntry, outcome: GroupOutcome) -> None:
+def follow_up_rare_entry(host: ServedStream, entry: RareEntry, outcome: GroupOutcome) -> None:
     """Perform the leader's follow-up work for one of the less common types of log entry."""
     match entry:
         case PublishBatch():
@@ -112,21 +145,21 @@ def follow_up_rare_entry(host: StreamHost, entry: RareEntry, outcome: GroupOutco
             assert_never(entry)
 
 
-def _on_consumer_created(host: StreamHost, consumer: Consumer) -> None:
+def _on_consumer_created(host: ServedStream, consumer: Consumer) -> None:
     if consumer.name not in host.consumers:
         host.leader_advisory_publisher().publish_consumer_leader(consumer)
         host.advisories.consumer_action(consumer.name, "create")
     host.start_serving_consumer(consumer)
 
 
-def _on_consumer_deleted(host: StreamHost, name: str) -> None:
+def _on_consumer_deleted(host: ServedStream, name: str) -> None:
     gone = host.consumers.pop(name, None)
     if gone is not None:
         gone.stop_serving("Consumer Deleted")
         host.advisories.consumer_action(name, "delete")
 
 
-def _on_schedule_fired(host: StreamHost, seq: Seq, outcome: GroupOutcome) -> None:
+def _on_schedule_fired(host: ServedStream, seq: Seq, outcome: GroupOutcome) -> None:
     """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
     if isinstance(outcome, Stored):
         host.on_message_stored(outcome)

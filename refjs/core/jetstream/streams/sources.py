@@ -22,12 +22,12 @@ from refjs.core.engine.engine import Engine, Worker
 from refjs.core.engine.timers import Timer
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
-from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.core.jetstream.streams.direct_get import direct_get_subscriptions
 from refjs.core.jetstream.streams.lost_copies import LostCopies, Origin
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.stream_identity import COPIED_UNTIL
+from refjs.core.jetstream.streams.stream_pause import PausedStream
 from refjs.core.jetstream.streams.subject_mapping import make_transform
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
@@ -76,7 +76,7 @@ def _highest_api_level_index(profile: Profile) -> int:
     return next(index for index, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
 
 
-class SourcingGroup(StreamGroup):
+class SourcingGroup(PausedStream):
     """The additional operations that a mirror or source needs from the stream that it copies messages into."""
 
     log: Log[GroupEntry]

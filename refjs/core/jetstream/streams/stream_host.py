@@ -45,10 +45,10 @@ from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
 from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
 from refjs.core.jetstream.streams.held_publishes import HeldPublishes
-from refjs.core.jetstream.streams.incremental import SweptStream, delete_consumer, resume_removal, trim_before_update
+from refjs.core.jetstream.streams.incremental import delete_consumer, resume_removal, trim_before_update
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
-from refjs.core.jetstream.streams.rare_entries import finish_entry, follow_up_rare_entry
+from refjs.core.jetstream.streams.rare_entries import ServedStream, finish_entry, follow_up_rare_entry
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
@@ -102,7 +102,7 @@ _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], None]"
 
 
 @final
-class StreamHost(SweptStream):
+class StreamHost(ServedStream):
     """One stream hosted on this server."""
 
     __slots__ = (
@@ -121,7 +121,7 @@ class StreamHost(SweptStream):
         self.name = config.name
         self.quota = quota
         self.advisories = Advisories(engine, account, config.name)
-        self.consumers: dict[str, ConsumerHost] = {}
+        self.consumers = {}
         self.leading = False
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
@@ -312,7 +312,6 @@ class StreamHost(SweptStream):
         self.account.add_subscriptions(self._subscriptions)
 
     def start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
-        """Start to serve a consumer, or apply its updated configuration."""
         if consumer.name not in self.consumers:
             self.consumers[consumer.name] = ConsumerHost(self.engine, self.account, self, consumer)
         self.consumers[consumer.name].start_serving(takes_over=takes_over)
@@ -490,7 +489,6 @@ class StreamHost(SweptStream):
         return self.engine.cluster_view.describe(self.assignment)
 
     def leader_advisory_publisher(self) -> LeaderAdvisories:
-        """Return the publisher of leader advisories for this stream and its consumers."""
         return LeaderAdvisories(self.engine, self.account, self.replica, self.assignment.group)
 
     # -- applying -----------------------------------------------------------------------------------------------
@@ -541,7 +539,6 @@ class StreamHost(SweptStream):
         replica.applies_format_5 = False
 
     def follow_up_entry(self, index: int, entry: GroupEntry, before: Seq, outcome: GroupOutcome) -> None:
-        """Do what follows from an applied entry. ``before`` is the stream's last sequence before it."""
         if self.quota.limits_bytes:
             self.quota.mark_usage_stale(self.name)
         if self.log.has_journal:
@@ -626,7 +623,6 @@ class StreamHost(SweptStream):
                 self.on_message_stored(outcome)
 
     def on_message_stored(self, stored: Stored) -> None:
-        """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
         message, stream = stored.message, self.replica.stream
         if self.consumers:
             for consumer in self.replica.consumers_for_subject(message.subject):
@@ -654,7 +650,6 @@ class StreamHost(SweptStream):
             self._acks.send_error(reply, decided)
 
     def on_removal_or_config_change(self, entry: RareEntry) -> None:
-        """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
         # Every configuration update also checks for expired messages (STR-LIM-010).
         if isinstance(entry, Configure | Adopt):
             self.expiry.note_expiry_check()

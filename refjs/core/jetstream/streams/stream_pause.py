@@ -26,15 +26,16 @@ from typing import final
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.read_gate import PAUSE
 from refjs.core.engine.timers import FAR, Timer
-from refjs.core.jetstream.streams.group_restore import RestoringGroup
+from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.log import Log
+from refjs.core.stream import paging
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos
 
 
-class PausedStream(RestoringGroup):
+class PausedStream(StreamGroup):
     """What a pause needs from the host of its stream."""
 
     engine: Engine
@@ -121,6 +122,8 @@ class StreamPause:
         """Do the next part of the job, and return whether it has ended. If it raises, it ends in the next turn."""
         engine, steps = self._host.engine, self._steps
         engine.timers.set_for_next_turn(self._timer)
+        if self._applies:
+            paging.make_room(self._host.replica.stream.store)  # An expiry can store a marker for every subject.
         if steps is not None and self._host.gate.is_overfull:
             finish(steps)
         elif steps is not None and not engine.turn.advance(steps):

@@ -1,0 +1,55 @@
+"""No turn grows with the state. ``python -m tests.growth`` judges every case, and these tests a few."""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+import pytest
+
+from refjs.core.types import steps
+from refjs.support.core_build import COMPILED
+from tests.growth.judge import judge_cases, list_cases
+from tests.growth.states import Setup
+
+pytestmark = [
+    pytest.mark.skipif(COMPILED, reason="compiled code cannot be traced"),
+    pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning"),
+]
+
+_FORMER_FAULTS: Final = {
+    Setup("bytes"): ["pull, everything", "direct get, batch"],
+    Setup("pending", retention="interest"): ["consumer delete", "ack all"],
+    Setup("subjects"): ["consumer create, last_per_subject", "stream info, some subjects", "checkpoint"],
+    Setup("messages", replicas=3): ["publish, rollup all"],
+}
+
+
+def _list_findings(setup: Setup, operations: list[str]) -> list[str]:
+    return [f"{case}: {finding}" for case, findings in judge_cases(setup, operations) for finding in findings]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("setup", _FORMER_FAULTS, ids=lambda setup: setup.direction)
+def test_operation_that_once_stalled_the_server_does_not_grow(setup: Setup) -> None:
+    """Each of these once had a turn whose work or memory was proportional to the state."""
+    assert _list_findings(setup, _FORMER_FAULTS[setup]) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(60))
+def test_drawn_case_does_not_grow(seed: int) -> None:
+    """A sample of all cases."""
+    case = random.Random(seed).choice(list_cases())
+    assert _list_findings(case.setup, [case.operation]) == []
+
+
+@pytest.mark.long
+def test_judge_finds_a_scan_without_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the subject index is scanned in one piece, the longest turn of a request for subjects grows."""
+    monkeypatch.setattr("refjs.core.subject.index.CHUNK", 1 << 30)
+    monkeypatch.setattr(steps, "CHUNK", 1 << 30)
+
+    (finding,) = _list_findings(Setup("subjects", storage="memory"), ["stream info, some subjects"])
+
+    assert "the longest turn grew" in finding
