@@ -23,7 +23,6 @@ from nats.aio.client import Client
 from nats.errors import Error
 from nats.js.errors import Error as JetStreamError
 
-from refjs.core.jetstream.streams.incremental import FEW
 from refjs.core.storage.store_format import FORMAT, MARKERS
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
@@ -34,8 +33,8 @@ from tests.support.released_refjs import MixedCluster, check_out
 from tests.support.store_files import files_with, read_files
 from tests.support.waiting import until_async
 
-MANY: Final = FEW + 50
-"""A number of messages that a server removes in several log entries."""
+MANY: Final = 2048 + 50
+"""A number of messages that a server of any version removes in several log entries."""
 KEPT: Final = 10
 RETAINED: Final = 256
 """The number of compacted entries that a leader keeps. A follower that is further behind needs a snapshot."""

@@ -15,7 +15,6 @@ from typing import Any, Final
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.jetstream.streams.incremental import FEW
 from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import SECOND, Nanos
@@ -27,6 +26,8 @@ from refjs.testing.virtual import EPOCH, VirtualServer
 from tests.support.cluster_net import ClusterNet, cluster
 
 KINDS: Final = ("alone", "alone-encrypted", "cluster", "cluster-encrypted", "cluster-in-memory")
+_FEW: Final = 2048
+"""More messages than this are removed in several steps."""
 _VOLATILE: Final = frozenset({"ts", "cluster", "last_active"})
 
 Json = Any
@@ -238,7 +239,7 @@ def sweep(ask: Ask, kept_as: Json) -> None:
     """Remove many messages from a stream by a limit and by a purge, which both work incrementally."""
     config: Json = {"name": "SWEPT", "subjects": ["swept"], **kept_as}
     assert "error" not in api(ask, "STREAM.CREATE.SWEPT", config)
-    kept = FEW + 20  # Slightly more than one step removes.
+    kept = _FEW + 20  # Slightly more than one step removes.
     for number in range(2 * kept):
         ask("swept", b"%d" % number, b"")
     assert "error" not in api(ask, "STREAM.UPDATE.SWEPT", {**config, "max_msgs": kept})
@@ -250,7 +251,7 @@ def thin(ask: Ask, kept_as: Json) -> None:
     """Remove messages incrementally through a per-subject limit and through the deletion of a consumer."""
     config: Json = {"name": "THINNED", "subjects": ["thinned.*"], **kept_as}
     assert "error" not in api(ask, "STREAM.CREATE.THINNED", config)
-    for number in range(FEW + 40):
+    for number in range(_FEW + 40):
         ask(f"thinned.{number % 2}", b"%d" % number, b"")
     assert "error" not in api(ask, "STREAM.UPDATE.THINNED", {**config, "max_msgs_per_subject": 5})
 
@@ -259,7 +260,7 @@ def thin(ask: Ask, kept_as: Json) -> None:
     for name in "ab":
         consumer = {"durable_name": name, "ack_policy": "explicit", "filter_subject": f"wanted.{name}"}
         assert "error" not in api(ask, f"CONSUMER.CREATE.WANTED.{name}", {"stream_name": "WANTED", "config": consumer})
-    for number in range(FEW + 20):
+    for number in range(_FEW + 20):
         ask("wanted.b" if number % 500 else "wanted.a", b"%d" % number, b"")
     assert api(ask, "CONSUMER.DELETE.WANTED.b")["success"]
 
