@@ -89,6 +89,40 @@ class StreamLog(Log[GroupEntry]):
     from applying the log.
     """
 
+    __slots__ = (
+        "_called",
+        "_checkpoint_config",
+        "_checkpoint_index",
+        "_checkpoint_size",
+        "_codec",
+        "_committed",
+        "_durable",
+        "_emptied_to",
+        "_ended",
+        "_erased",
+        "_fallback_index",
+        "_flushed_to",
+        "_headroom",
+        "_is_paused",
+        "_is_touched",
+        "_newest",
+        "_overhead",
+        "_postponed",
+        "_reclaimer",
+        "_segments",
+        "_sparse",
+        "_states_due",
+        "_syncing",
+        "_to_empty",
+        "body_store",
+        "has_changed_messages",
+        "has_promised",
+        "is_new",
+        "lines",
+        "replica",
+        "touched",
+    )
+
     def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:  # noqa: PLR0915
         """Create the log object. The caller must call ``open`` before using the log."""
         self.replica: Replica
