@@ -82,6 +82,8 @@ _FIXED: Final = (
     _Fixed("NoJetStreamStrict", lambda o: go_bool(not o.js.strict)),
     _Fixed("SyncInterval", lambda o: format_duration(o.js.sync_interval)),
     _Fixed("SyncAlways", lambda o: go_bool(o.js.sync_always)),
+    # An explicit ``sync_interval: 2m`` equals the default interval, but acknowledges before the fsync.
+    _Fixed("SyncInterval", lambda o: format_duration(o.js.sync_interval) if o.js.defers_fsync else "unset"),
     _Fixed("JsAccDefaultDomain", lambda o: f"map[{' '.join(map(':'.join, sorted(o.default_js_domains)))}]"),
 )
 _LOGGED_FIRST: Final = (
