@@ -246,7 +246,7 @@ FINDINGS: Final = (
         heal_ms=22_000,
         servers=5,
         seed=23,
-        compact_every=2,
+        compact_every=3,
         known_bug=KnownBug.FORGET_SNAPSHOTS,
     ),
     Finding(
@@ -262,7 +262,7 @@ FINDINGS: Final = (
         heal_ms=22_000,
         servers=5,
         seed=35,
-        compact_every=2,
+        compact_every=3,
         known_bug=KnownBug.FORGET_SNAPSHOTS,
     ),
     Finding(
@@ -296,7 +296,7 @@ FINDINGS: Final = (
         streams=(AddStream(0), AddStream(25_000, "BILLS")),
         heal_ms=30_000,
         servers=5,
-        seed=1,
+        seed=2,
         known_bug=KnownBug.PUSH_STATE,
     ),
     Finding(
