@@ -26,6 +26,8 @@ LOOKUP: Final = b"$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP"
 PACK: Final = b"$SYS.REQ.CLAIMS.PACK"
 _PACKED: Final = b"pack"
 _HASH_SIZE: Final = 32
+ALL_ACCOUNTS: Final = "*"
+"""Stands for every account in ``delay_account_logins``. An account's name is its public key."""
 
 
 @final
@@ -100,7 +102,7 @@ class ClaimLookups(Worker):
         """Return whether nothing delays the account or any account that it imports from, directly or indirectly."""
         if not self._lookups and not self._holds:
             return True
-        return not any(
+        return ALL_ACCOUNTS not in self._holds and not any(
             each in self._lookups or each in self._holds for each in self._accounts.account_and_exporters(name)
         )
 

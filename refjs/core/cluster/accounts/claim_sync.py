@@ -3,16 +3,20 @@
 Two servers exchange a digest of their JWTs as soon as they can reach each other, and then at the resolver's interval.
 If the digests differ, each server sends all of its records, and ``ClaimedAccounts.apply_record_if_newer`` keeps the
 newer ones.
+
+A starting server may have missed a revocation. Its logins therefore wait until it has the records of all servers that
+it knows, but for no longer than the resolver's timeout.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import final
 
 from refjs.core.broker.clients.claim_ledger import ClaimRecord
-from refjs.core.broker.clients.claim_lookups import hash_stored_jwts
+from refjs.core.broker.clients.claim_lookups import ALL_ACCOUNTS, ClaimLookups, hash_stored_jwts
 from refjs.core.broker.clients.claimed_accounts import ClaimedAccounts
-from refjs.core.cluster.accounts.notes import CLAIMS_DIGEST, CLAIMS_RECORD, NoteReceiver, Notes
+from refjs.core.cluster.accounts.notes import CLAIMS_DIGEST, CLAIMS_RECORD, CLAIMS_SENT, NoteReceiver, Notes
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.units import Nanos, ServerId
 
@@ -21,14 +25,33 @@ from refjs.core.types.units import Nanos, ServerId
 class ClaimSync(NoteReceiver):
     """Brings the directories of this server and its peers to the same state."""
 
-    def __init__(self, notes: Notes, accounts: ClaimedAccounts, now: Nanos) -> None:
+    def __init__(self, notes: Notes, accounts: ClaimedAccounts, lookups: ClaimLookups, now: Nanos) -> None:
         self._notes = notes
         self._accounts = accounts
         self._store = accounts.store
         self._trust = accounts.trust
         self._due = now + self._store.interval
+        self._lookups = lookups
+        self._awaited: set[str] = set()
+        """The servers whose records the logins wait for."""
+        self._is_first_sync_done = False
+        self.has_delayed_logins = False
+
+    def delay_logins_until_synced(self, peers: Iterable[str]) -> None:
+        """Delay all logins until ``peers`` have sent their records, and at least one server has done so."""
+        self.has_delayed_logins = True
+        if not self._is_first_sync_done:
+            self._awaited.update(peers)
+            self._lookups.delay_account_logins(ALL_ACCOUNTS, self._store.timeout)
+
+    def _mark_peer_synced(self, peer: ServerId) -> None:
+        self._awaited.discard(peer)
+        if not self._awaited and not self._is_first_sync_done:
+            self._is_first_sync_done = True
+            self._lookups.resume_account_logins(ALL_ACCOUNTS)
 
     def on_peer_online(self, peer: ServerId) -> None:
+        self._awaited.add(peer)
         self._request_records_by_digest([peer], wants_digest=True)
 
     def request_newer_jwts_if_due(self, now: Nanos) -> None:
@@ -40,16 +63,25 @@ class ClaimSync(NoteReceiver):
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         if topic == CLAIMS_RECORD:
             self._accounts.apply_record_if_newer(ClaimRecord(body.text(), body.text(), body.read_bool(), body.u64()))
-        elif topic == CLAIMS_DIGEST and body.blob() != hash_stored_jwts(self._store):
-            if body.read_bool():
-                self._request_records_by_digest([sender], wants_digest=False)
-            for record in self._accounts.ledger.list_jwts_and_deletions():
-                out = Writer()
-                out.text(record.account)
-                out.text(record.token)
-                out.write_bool(record.is_deletion)
-                out.u64(record.received)
-                self._notes.send([sender], CLAIMS_RECORD, out)
+        elif topic == CLAIMS_SENT:
+            self._mark_peer_synced(sender)
+        elif topic == CLAIMS_DIGEST:
+            if body.blob() == hash_stored_jwts(self._store):  # Versions up to 0.5.0 send no ``CLAIMS_SENT``.
+                self._mark_peer_synced(sender)
+            else:
+                if body.read_bool():
+                    self._request_records_by_digest([sender], wants_digest=False)
+                self._send_records(sender)
+            self._notes.send([sender], CLAIMS_SENT, Writer())
+
+    def _send_records(self, peer: ServerId) -> None:
+        for record in self._accounts.ledger.list_jwts_and_deletions():
+            out = Writer()
+            out.text(record.account)
+            out.text(record.token)
+            out.write_bool(record.is_deletion)
+            out.u64(record.received)
+            self._notes.send([peer], CLAIMS_RECORD, out)
 
     def _request_records_by_digest(self, peers: list[ServerId], *, wants_digest: bool) -> None:
         """Ask ``peers`` for their records. With ``wants_digest``, they also ask for this server's records."""

@@ -16,6 +16,7 @@ CLAIMS_RECORD: Final = 3
 RESPONDER: Final = 4
 CONSUMERS: Final = 5
 BACKLOG: Final = 6
+CLAIMS_SENT: Final = 7
 """The topics of notes. A server ignores a note whose topic it does not know."""
 
 

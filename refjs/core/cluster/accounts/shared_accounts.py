@@ -11,6 +11,7 @@ from refjs.core.cluster.accounts.notes import NoteReceiver, Notes
 from refjs.core.cluster.accounts.responders import RemoteResponders
 from refjs.core.cluster.accounts.usage import ClusterUsage
 from refjs.core.cluster.events import SendPeer
+from refjs.core.cluster.logs import META
 from refjs.core.cluster.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
 from refjs.core.cluster.roster import Roster
 from refjs.core.engine.cluster_state import ConsumerList
@@ -47,7 +48,7 @@ class SharedAccounts:
 
             broker.accounts.add_watcher(loading.FirstLogins(notes, broker.identities.lookups))
             if claimed.store.writable:
-                self._sync = claim_sync.ClaimSync(notes, claimed, broker.engine.now)
+                self._sync = claim_sync.ClaimSync(notes, claimed, broker.identities.lookups, broker.engine.now)
                 self._receivers.append(self._sync)
 
     def mark_peer_online(self, peer: ServerId) -> None:
@@ -94,4 +95,11 @@ class SharedAccounts:
         self.usage.mark_all_for_measurement()
         self.consumer_lists.send_consumer_list_changes()
         if self._sync is not None:
+            if not self._sync.has_delayed_logins:  # The timeout starts in the first turn, after the store has loaded.
+                self._sync.delay_logins_until_synced(self._list_known_peers())
             self._sync.request_newer_jwts_if_due(now)
+
+    def _list_known_peers(self) -> list[str]:
+        """Return the other servers that have connected or are members of the meta group."""
+        groups = self._broker.engine.cluster_view.groups()
+        return [*self._roster.others, *[each.name for group in groups if group.name == META for each in group.members]]

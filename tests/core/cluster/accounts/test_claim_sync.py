@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from refjs.core.types.units import MINUTE, SECOND
+from refjs.core.cluster.events import PeerFound
+from refjs.core.types.units import MINUTE, SECOND, ServerId
 from refjs.server.options import ResolverKind
-from refjs.testing.identities import account_key, account_token, operator_key, token
-from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet
+from refjs.testing.identities import account_key, account_token, operator_key, token, user_key, user_token
+from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet, User
 from tests.support.cluster_net import EPOCH
 
 FULL, CACHE = ResolverKind.FULL, ResolverKind.CACHE
@@ -147,3 +148,42 @@ def test_replies_to_a_pack_request_are_verified(tmp_path: Path) -> None:
     site.system.pub(inbox, f"{account.public}|{site.jwt(account, {'conn': 0})}".encode())
     net.run(TRAVEL)
     assert site.admits(account).count(False) == 1
+
+
+@pytest.mark.req("PRO-AUT-021")
+@pytest.mark.parametrize("is_stale", [True, False])
+def test_login_to_a_restarted_server_waits_for_the_jwts_of_its_peers(tmp_path: Path, *, is_stale: bool) -> None:
+    """A user who was revoked during the downtime is never admitted. The wait ends as soon as the peers answer."""
+    site = OperatorNet(tmp_path)
+    account = site.account()
+    net = site.start()
+    site.stop("n3")
+    if is_stale:
+        site.push(site.jwt(account, revocations={"*": 6}))
+    net.isolate("n3")
+    net.start("n3")
+    user = User(net, "n3", jwt=user_token(user_key(), account, bearer_token=True, claims={"iat": 5}))
+    net.run(SECOND // 2)
+    assert (user.is_in, user.closed) == (False, False)
+
+    net.heal()
+    for other in ("n1", "n2"):
+        net.step(other, PeerFound(ServerId("n3")))
+        net.step("n3", PeerFound(ServerId(other)))
+    net.run(TRAVEL)
+
+    assert (user.is_in, user.closed) == (not is_stale, is_stale)
+
+
+@pytest.mark.req("PRO-AUT-021")
+def test_restarted_server_without_peers_admits_users_after_the_resolver_timeout(tmp_path: Path) -> None:
+    """The wait is shorter than the authentication timeout, so the first client is not disconnected."""
+    site = OperatorNet(tmp_path)
+    account = site.account()
+    net = site.start()
+    net.isolate("n3")
+    net.restart("n3")
+    began = net.now
+
+    assert site.login("n3", account).is_in
+    assert SECOND < net.now - began < 2 * SECOND
