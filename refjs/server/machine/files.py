@@ -94,6 +94,8 @@ class FileDisk:
         """The files that another thread is currently fsyncing."""
         self._unsynced_directories: set[Path] = set()
         self._syncing_directories: dict[Path, PendingSync] = {}
+        self._shrunk_directories: set[Path] = set()
+        """The directories from which a file was deleted since the last fsync began."""
         try:
             _make_private_directories(root)
         except OSError as error:
@@ -250,6 +252,17 @@ class FileDisk:
                         after.callback(self._close_descriptor_in_background, open_file(path, os.O_RDONLY))
                 path.unlink(missing_ok=True)
             self._unsynced_directories.add(path.parent)
+            self._shrunk_directories.add(path.parent)
+
+    def _remove_emptied_directories(self) -> None:
+        """Remove the directories that have lost their last file, because they bear the name of a deleted stream."""
+        while self._shrunk_directories:
+            directory = self._shrunk_directories.pop()
+            with suppress(OSError):  # The first directory that is not empty ends the loop.
+                while directory != self.root:
+                    directory.rmdir()
+                    directory = directory.parent
+                    self._unsynced_directories.add(directory)
 
     def _close_descriptor_in_background(self, descriptor: int) -> None:
         self._closing = self._closer.submit(os.close, descriptor)
@@ -294,6 +307,7 @@ class FileDisk:
 
         The written data is durable once the returned ``PendingSync`` and every earlier ``PendingSync`` have finished.
         """
+        self._remove_emptied_directories()
         descriptors: list[tuple[int, Path]] = []
         later: list[Path] = []
         for name in sorted(self._unsynced):

@@ -287,3 +287,17 @@ def test_an_io_error_of_link_is_reported(tmp_path: Path, monkeypatch: pytest.Mon
         disk.append("log", b"old")
         with pytest.raises(DiskError, match="input/output error"):
             disk.link("log", "kept/1")
+
+
+@pytest.mark.parametrize("group", ["streams/$G/S-1", "$G/S-1"], ids=["standalone", "cluster"])
+def test_directory_is_removed_by_the_fsync_after_its_last_file(disk: FileDisk, group: str) -> None:
+    """A deleted stream leaves no trace of its name, and the name can be used again."""
+    for _ in range(2):
+        disk.append(f"{group}/log", b"x")
+        disk.append(f"{group}0/log", b"x")
+        disk.remove(f"{group}/log")
+        disk.sync_now()
+        assert [each.name for each in (disk.root / group).parent.iterdir()] == ["S-10"]
+        disk.remove(f"{group}0/log")
+        disk.sync_now()
+        assert [each for each in disk.root.iterdir() if each.is_dir()] == []
