@@ -67,7 +67,7 @@ class GroupedClusterView(ClusterView):
     def groups(self) -> list[GroupView]:
         old = self._old_streams
         return [
-            _group_monitoring_info(group, self._logs, is_new=old is not None and name not in old)
+            _group_monitoring_info(group, self._logs, self._roster, is_new=old is not None and name not in old)
             for name, group in self._logs.groups.items()
         ]
 
@@ -311,7 +311,7 @@ def _only_drops_placement(assignment: AssignStream, wanted: StreamConfig) -> boo
     return wanted.placement is None and known.placement is not None and wanted.num_replicas == known.num_replicas
 
 
-def _group_monitoring_info(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:
+def _group_monitoring_info(group: Group, logs: ClusterLogs, roster: Roster, *, is_new: bool) -> GroupView:
     """Return the monitoring view of a Raft group."""
     raft, now = group.raft, logs.now
     state = raft.state
@@ -335,13 +335,21 @@ def _group_monitoring_info(group: Group, logs: ClusterLogs, *, is_new: bool) -> 
         log_bytes=state.store.entries_size,
         compacted_at=logs.meta_compacted_at if group.name == META else 0,
         is_member=raft.me in raft.peers,
-        is_current=is_voter and group.catch_up.is_current(now),
+        is_current=is_voter and group.catch_up.is_current(now) and _reaches_quorum(raft, roster, now),
         is_new=is_new,
         heals=group.health is not ReplicaHealth.WHOLE,
         lacks_space=group.lacks_space,
         fault=raft.halted,
         members=members,
     )
+
+
+def _reaches_quorum(raft: Raft, roster: Roster, now: Nanos) -> bool:
+    """Return whether a follower reaches a quorum. If not, it may follow a leader that the majority has replaced."""
+    if not raft.leader or raft.leader == raft.me:  # ``CatchUp`` judges these cases by Raft's own messages.
+        return True
+    reached = [peer for peer in raft.peers if peer == raft.leader or roster.is_online(peer, now)]
+    return len(reached) >= raft.state.members.quorum
 
 
 def _peer_monitoring_info(raft: Raft, peer: ServerId, now: Nanos) -> MemberView:

@@ -306,7 +306,18 @@ class ClusterLogs(Logs):
             self._founders.add(group, assignment, self.now)
         self._founders.forget_unopened_stream(assignment.group)
         self.follow(assignment)
-        return log, Replica(config, assignment.timestamp, profile, group.body_store)
+        replica = Replica(config, assignment.timestamp, profile, group.body_store)
+        if is_initial_member and not files and not is_new:
+            self._report_lost_store(assignment, replica)
+        return log, replica
+
+    def _report_lost_store(self, assignment: AssignStream, replica: Replica) -> None:
+        """Report that a stream has no files, if it is older than this process and has no other replica."""
+        is_alone = assignment.initial_members == assignment.replica_servers() == [self._options.me]
+        if is_alone and assignment.timestamp < self._began and replica.stream.config.storage is StorageKind.FILE:
+            replica.stream.has_lost_store = True
+            text = f"JetStream stream {assignment.log_label} has no files, so its messages are lost and it starts empty"
+            self.log(Level.ERROR, text)
 
     def defer_opening(self, assignment: AssignStream) -> None:
         if self._options.me in assignment.initial_members and assignment.group not in self.groups:

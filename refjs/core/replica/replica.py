@@ -429,6 +429,7 @@ class Replica:
         is_empty = len(stream.store) == 0 and stream.store.last_seq == max(stream.config.first_seq - 1, 0)
         if is_empty and not self.revision and not self.consumers and config != stream.config:
             self.stream = Stream(config, stream.created, self.profile, stream.store.body_store)
+            self.stream.has_lost_store = stream.has_lost_store
             if stream.store.first_seq and not stream.config.first_seq and not config.first_seq:
                 self.stream.store.pass_over(1)  # An empty backup has been restored, which starts at sequence 1.
 

@@ -90,6 +90,8 @@ class Stream:
         self.lost: list[Seq] = []
         """The most recent messages that were removed since the server started because no disk could read them."""
         self.lost_bytes = 0
+        self.has_lost_store = False
+        """Whether the server has found none of the stream's files at its start, so the lost sequences are unknown."""
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """The messages that were removed since the last call of ``take_removed_messages``."""
@@ -556,6 +558,11 @@ class Stream:
         self.lost_bytes += size
         del self.lost[:-LOST_MAX]
 
+    def _format_losses(self) -> str:
+        if self.lost:
+            return f'"msgs":[{",".join(map(str, self.lost))}],"bytes":{self.lost_bytes}'
+        return '"msgs":null,"bytes":0' if self.has_lost_store else ""
+
     def _remove_seq_range(self, entry: TrimRange) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
         return self._remove_messages(self._messages_in_range(entry.start, entry.end, b""))
@@ -722,7 +729,7 @@ class Stream:
             last_ts=NEVER if store.last_ts is None else store.last_ts,
             num_subjects=len(store.subjects),
             num_deleted=store.num_deleted,
-            lost=f'"msgs":[{",".join(map(str, self.lost))}],"bytes":{self.lost_bytes}' if self.lost else "",
+            lost=self._format_losses(),
         )
 
     def subject_counts(self, pattern: Subject) -> dict[Subject, int]:

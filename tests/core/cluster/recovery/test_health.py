@@ -145,3 +145,40 @@ def test_a_server_in_lame_duck_mode_reports_500(query: str) -> None:
     net = cluster()
     net.step("n1", Announced(Announcement(lame_duck=True)))
     assert net.health("n1", query) == (500, "failed to be ready for connections after 1ms: server")
+
+
+@pytest.mark.req("CLU-REC-008")
+def test_a_restarted_server_that_reaches_only_a_cut_off_leader_is_unhealthy() -> None:
+    """Two of five servers cannot know what the other three have committed."""
+    net = cluster(size=5)
+    net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 5})
+    net.crown("n1")
+    net.crown("n1", "/S-")
+    net.run(12 * SECOND)
+    net.cut |= {pair for one in ("n1", "n2") for other in ("n3", "n4", "n5") for pair in ((one, other), (other, one))}
+    net.restart("n2")
+
+    assert not net.run_until(lambda: net.health("n2") == OK, 25 * SECOND)
+    net.heal()
+    assert net.run_until(lambda: net.health("n2") == OK, 25 * SECOND)
+
+
+@pytest.mark.req("CLU-REC-010")
+@pytest.mark.parametrize(("replicas", "is_wiped"), [(1, True), (1, False), (3, True)])
+def test_only_a_single_replica_that_has_lost_its_store_reports_a_loss(replicas: int, *, is_wiped: bool) -> None:
+    """The lost sequences are unknown, so ``state.lost`` lists none."""
+    net = cluster()
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas})
+    client.store("s", b"x")
+    client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s", "t"], "num_replicas": replicas})
+    owner = net.leader("/S-")
+    net.stop(owner)
+    if is_wiped:
+        net.wipe_disk(owner)
+    net.start_server_with_routes(owner)
+    net.run(30 * SECOND)
+
+    state, is_lost = net.connect("n1").api("STREAM.INFO.S")["state"], is_wiped and replicas == 1
+    assert (state["messages"], state.get("lost")) == ((0, {"msgs": None, "bytes": 0}) if is_lost else (1, None))
+    assert sum("'$G > S' has no files, so its messages are lost" in str(line) for line in net.lines) == is_lost
