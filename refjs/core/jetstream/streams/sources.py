@@ -422,8 +422,9 @@ class SourceReader(Worker):
         return True
 
     def _awaits_removal(self) -> bool:
-        """Return whether a copy would be added to a counter's total that may be about to be removed (STR-LIM-015)."""
-        return self._group.gate.end > 0 and self._group.replica.stream.config.allow_msg_counter
+        """Return whether the stream is paused, or a counter's total may be about to be removed (STR-LIM-015)."""
+        group = self._group
+        return group.gate.end > 0 and (group.pause.is_on or group.replica.stream.config.allow_msg_counter)
 
     def _release_gated_messages(self) -> None:
         while self._gated and not self._awaits_removal():
