@@ -358,9 +358,13 @@ class Stream:
 
     def _remove_schedule(self, subject: Subject) -> None:
         """Remove the schedule on ``subject``. Do nothing if ``subject`` is empty (STR-SCH-006, STR-SCH-008)."""
-        if subject:
-            finish(self.roll_up())
-            finish(self._remove_matching(subject, self.store.last_seq + 1))
+        if not subject:
+            return
+        removal = self._remove_matching(subject, self.store.last_seq + 1)
+        if self.rollup is None:
+            finish(removal)
+        else:
+            self.rollup = _run_in_order(self.rollup, removal)
 
     def fire(self, entry: Fire, *, wanted: bool, reformats: bool = False) -> PublishOutcome | Removed:
         """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
@@ -766,6 +770,11 @@ def _is_delete_marker(block: bytes, rules: RulesLevel) -> bool:
     """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
     has_reason = bool(get(block, _REASON)) if rules >= RULES_9 else has_header(block, _REASON)
     return has_reason or get(block, b"KV-Operation") == b"PURGE"
+
+
+def _run_in_order(first: Steps[Removed], second: Steps[Removed]) -> Steps[Removed]:
+    yield from first
+    return (yield from second)
 
 
 def _copy_with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
