@@ -207,6 +207,8 @@ class LocalLogs(Logs):
         self._touched: list[StreamLog] = []
         self._has_dropped = False
         """Whether a stream was deleted since the last flush."""
+        self._recovered: list[str] = []
+        """The streams that were just opened. A killed process may have left their last entries in the page cache."""
         self._rolled: list[StreamLog] = []
         self._cleaning: list[tuple[StreamLog, list[int]]] = []
         """The logs that are waiting for an fsync, each with the files that can be deleted after the fsync."""
@@ -287,6 +289,8 @@ class LocalLogs(Logs):
             )
         self._lines += log.lines
         log.touched = self._touched
+        if not log.is_new:
+            self._recovered.append(config.name)
         log.schedule_maintenance()
         self._streams[assignment.group] = log
         if log.is_new and assignment.group in self._known and assignment.group not in self._unassigned:
@@ -352,6 +356,11 @@ class LocalLogs(Logs):
             self._alarms = self.disk.alarms
             for log in self._streams.values():
                 log.schedule_maintenance()
+        if self._recovered:
+            recovered, self._recovered = self._recovered, []
+            for name in recovered:
+                if gate is not None:
+                    gate.require_fsync(name)
         if not self._touched and not self._has_dropped:
             return
         touched = self._touched.copy()
