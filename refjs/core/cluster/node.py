@@ -83,6 +83,7 @@ from refjs.core.engine.events import (
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.process_info import ProcessInfo
 from refjs.core.engine.router import RouteTo
+from refjs.core.engine.turn import Turn
 from refjs.core.jetstream.api.metadata_requests import MetadataRequests
 from refjs.core.jetstream.consumers.pull_requests import NEXT
 from refjs.core.jetstream.streams.leader_advisories import publish_metadata_leader
@@ -193,7 +194,7 @@ class Node:
         else:
             self._handle_event(event, now)
         if now >= self._logs.timers.quiet_until:
-            self._logs.timers.fire_due(now)
+            self._logs.timers.fire_due(now, Turn(self.broker.options.turn))  # The rest are due in the next turn.
         is_status_due = now >= self._roster.send_at
         if is_status_due:
             self._accounts.run_periodic_sync(now)

@@ -35,7 +35,7 @@ from refjs.core.consumer.pending import PendingSet
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.plain import decode_consumer_config
+from refjs.core.types.plain import decode_consumer_config, encode_config
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.rules_level import RULES_11
 from refjs.core.types.steps import CHUNK, Steps, finish
@@ -105,6 +105,7 @@ class Consumer:
         (CON-API-011).
         """
         self.config = config
+        self._encoded_config = b""
         self.created = created
         self.filters = patterns_of(config)
         self.next_seq: Seq = start.seq
@@ -309,6 +310,11 @@ class Consumer:
         self.delivered.stream_seq = seq
         self.num_pending -= 1
 
+    def encode_config(self) -> bytes:
+        """Return the canonical encoding of the configuration, which is kept because every checkpoint needs it."""
+        self._encoded_config = self._encoded_config or encode_config(self.config)
+        return self._encoded_config
+
     def ack_wait(self, count: int) -> Nanos:
         """Return the ack wait for delivery number ``count`` of a message (CON-ACK-011)."""
         return ack_wait_of(self.config, count)
@@ -473,7 +479,7 @@ class Consumer:
 
     def reconfigure(self, config: ConsumerConfig) -> Steps[None]:
         """Apply a new configuration, and shift each ack deadline by the change in the ack wait (CON-CFG-034)."""
-        old, self.config = self.config, config
+        old, self.config, self._encoded_config = self.config, config, b""
         self.filters = patterns_of(config)
         self.revision += 1
         for seq, pending in self.pending.items():

@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.core.consumer.consumer import Consumer, Delivery, Start
 from refjs.core.storage.codec import Reader, Writer
-from refjs.core.types.plain import decode_consumer_config, encode_config
+from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Seq
@@ -33,7 +33,7 @@ def write_consumer_in_steps(writer: Writer, consumer: Consumer) -> Steps[None]:
             writer.u64(each.deliveries)
             yield 1
     writer.text(consumer.name)
-    writer.blob(encode_config(consumer.config))
+    writer.blob(consumer.encode_config())
     writer.i64(consumer.created)
     writer.i64(consumer.timestamp)
     writer.u64(consumer.revision)

@@ -13,7 +13,6 @@ from refjs.core.cluster.accounts.notes import CONSUMERS, NoteReceiver, Notes
 from refjs.core.engine.cluster_state import ConsumerList
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.config import ConsumerConfig
-from refjs.core.types.plain import encode_config
 from refjs.core.types.units import ServerId
 
 if TYPE_CHECKING:
@@ -74,7 +73,7 @@ class ConsumerLists(NoteReceiver):
             if consumer is None and known.pop(name, None) is not None:
                 removed.append(name)
             elif consumer is not None and not consumer.config.direct and known.get(name) is not consumer.config:
-                known[name], added[name] = consumer.config, (consumer.created, encode_config(consumer.config))
+                known[name], added[name] = consumer.config, (consumer.created, consumer.encode_config())
         if added or removed or is_complete:
             self._apply_report(group, added, removed, is_complete=is_complete)
             self._send_report(peers, group, added, removed, is_complete=is_complete)

@@ -58,7 +58,7 @@ class BackupApi:
         info = host.info()
         request.answer(answers.encode_stream_snapshot_response(info.config, info.state))
         host.advisories.snapshot_create(info.state, client)
-        BackupSender(self._engine, host, asked, client).start_when_client_subscribes()
+        host.pause.read(BackupSender(self._engine, host, asked, client).start_when_client_subscribes())
 
     def restore(self, request: ApiRequest) -> None:
         """Start restoring a backup into a new stream (STR-RST-001)."""

@@ -15,6 +15,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.sizes import format_size
+from refjs.core.types.steps import Steps
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Subject
 from refjs.core.wire import headers
@@ -63,12 +64,13 @@ class BackupSender(Worker):
         self._prefix = b"$JS.SNAPSHOT.ACK.%b.%b.%d." % (host.name.encode(), engine.rng.token(_ID_SIZE), self._chunk)
         self._acks = Subscription(self._prefix + b"*", sink=self._on_chunk_ack)
 
-    def start_when_client_subscribes(self) -> None:
+    def start_when_client_subscribes(self) -> Steps[None]:
         """Wait briefly for the client to subscribe to the backup's deliver subject, and then start sending the backup.
 
         The subscription must name the deliver subject exactly, without wildcards. Many clients subscribe to the deliver
         subject only after they receive the API response.
         """
+        yield from self._content.consumer_steps
         self._engine.log(Level.INFO, f"Starting snapshot for stream {self._label}")
         self._account.subscribe(self._acks)
         self._engine.watch_interest(self._target, self)

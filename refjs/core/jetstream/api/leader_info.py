@@ -14,6 +14,7 @@ from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.config import ConsumerLimits
+from refjs.core.types.rules_level import RULES_11
 
 ITEM: Final = "item"
 """The query for a stream's entry in a STREAM.LIST response (STR-INF-011)."""
@@ -34,6 +35,12 @@ _BEYOND: Final = "beyond"
 def consumers_over_limits_query(limits: ConsumerLimits) -> str:
     """Build the query for the names of the consumers whose configuration exceeds ``limits``."""
     return f"{_BEYOND} {limits.max_ack_pending} {limits.inactive_threshold}"
+
+
+def build_page_query(engine: Engine, names: list[str]) -> str:
+    """Build the ``ITEM`` query for one page, which only the streams from its first name to its last one answer."""
+    is_known = engine.cluster_view.rules >= RULES_11  # An older server answers only the query for all streams.
+    return f"{ITEM} {min(names)} {max(names)}" if names and is_known else ITEM
 
 
 @final
@@ -63,6 +70,9 @@ def answer_meta_query(hosts: list[StreamHost], about: str, send_later: Callable[
     def answer_later(host: StreamHost) -> None:
         send_later([(host.name, answer_meta_query_for_stream(host, about))] if host.leading else [])
 
+    if about.startswith(f"{ITEM} "):
+        about, first, last = about.split(" ")
+        hosts = [host for host in hosts if first <= host.name <= last]
     known: Answers = []
     for host in hosts:
         if host.gate.end and not about.startswith(_BEYOND):

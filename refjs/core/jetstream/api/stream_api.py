@@ -23,7 +23,7 @@ from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.api.info_details import InfoDetails, SubjectCounts
-from refjs.core.jetstream.api.leader_info import ITEM, consumers_over_limits_query, query_stream_leaders
+from refjs.core.jetstream.api.leader_info import build_page_query, consumers_over_limits_query, query_stream_leaders
 from refjs.core.jetstream.api.metadata_log import MetadataLog
 from refjs.core.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.core.jetstream.api.request import ApiRequest
@@ -279,7 +279,7 @@ class StreamApi:
             ]
             request.answer(answers.encode_stream_list_response(items, page, missing, offline))
 
-        query_stream_leaders(self._engine, self._streams, ITEM, names, on_leader_reply)
+        query_stream_leaders(self._engine, self._streams, build_page_query(self._engine, names), names, on_leader_reply)
 
     def _encode_list_item_if_offline(self, name: str) -> bytes:
         """Return the list item of a stream whose servers are all down (CLU-RD-004), and otherwise empty bytes."""

@@ -6,6 +6,7 @@ messages that are removed before the writer reaches them, and messages that are 
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Final, final
 
 from refjs.core.api_json.answers import stream_state_json
@@ -32,6 +33,7 @@ from refjs.core.types.config import NOT_IN_NAME, StreamConfig
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import StreamState
+from refjs.core.types.steps import CHUNK, Steps, finish
 from refjs.core.types.units import Nanos, Seq
 
 _STATE: Final = b"state.json"
@@ -57,12 +59,9 @@ class BackupWriter:
         self._ended = False
         kept = [each for each in replica.consumers.values() if consumers and not each.config.direct]
         state.consumer_count = len(kept)
-        head = [archive.MAGIC, _encode_text_record(_STATE, now, stream_state_json(state))]
-        head += [
-            _encode_text_record(_CONSUMERS + each.name.encode(), now, _encode_consumer_backup_json(replica, each))
-            for each in kept
-        ]
-        self._pending = head
+        self._pending = deque([archive.MAGIC, _encode_text_record(_STATE, now, stream_state_json(state))])
+        self.consumer_steps = self._encode_consumers(replica, kept, now)
+        """The encoding of the consumers, which must be finished before the replica changes."""
         self._marked = False
         self.piece = _PIECE
         """The approximate number of bytes that each call to ``encode_next_chunk`` returns.
@@ -74,12 +73,21 @@ class BackupWriter:
         self.read_error: UnreadableMessage | None = None
         """The failed read at which the last piece ended early. The next piece continues at the same message."""
 
+    def _encode_consumers(self, replica: Replica, consumers: list[Consumer], now: Nanos) -> Steps[None]:
+        for each in consumers:
+            text = _encode_consumer_backup_json(replica, each)
+            self._pending.append(_encode_text_record(_CONSUMERS + each.name.encode(), now, text))
+            yield 2 + len(each.pending) // CHUNK
+
     def encode_next_chunk(self) -> bytes:
         """Return the next piece of the backup, or empty bytes after the last piece."""
         if self._ended:
             return b""
-        pieces, size = self._pending, 0
-        self._pending, self.read_error = [], None
+        finish(self.consumer_steps)
+        pieces, size, self.read_error = list[bytes](), 0, None
+        while self._pending and size < self.piece:
+            pieces.append(self._pending.popleft())
+            size += len(pieces[-1])
         while size < self.piece:
             try:
                 message = self._store.first_at_or_after(self._next)
