@@ -94,7 +94,7 @@
 - name: a new leader does not start the expiry timer
   story: After a failover or restart, messages expire only when another publish or a removal sets the timer.
   module: refjs.core.jetstream.streams.stream_host
-  function: StreamHost._start_serving
+  function: StreamHost._take_over
   sound: self.expiry.start()
   faulty: self.expiry._is_running = True
 # An atomic batch with message IDs commits, but a failover loses the ack and the client sends the batch again. The

@@ -239,6 +239,24 @@ def test_new_leader_finishes_a_lowered_limit_before_it_serves_reads() -> None:
 
 
 @pytest.mark.req("STR-LIM-015")
+@pytest.mark.parametrize("fails", [False, True], ids=["same leader", "new leader"])
+@pytest.mark.usefixtures("judge")
+def test_lowered_limit_is_finished_although_a_later_update_lifts_it(*, fails: bool) -> None:
+    """The second update neither lets readers in nor hides the first one from the next leader."""
+    scene, _ = _lower_limit(2)
+    scene.ask("STREAM.UPDATE.S", scene.config)
+    store = scene.net.stored(scene.client.server, "S", "A")
+    assert store is not None
+    scene.net.run_until(lambda: len(store) < _COUNT - 8, SECOND)
+    if fails:
+        scene.replace_leader()
+    scene.read_for_a_while(Random(2), 40)
+
+    assert scene.count_messages() == 1
+    assert scene.client.api("STREAM.INFO.S")["config"]["max_msgs"] == -1
+
+
+@pytest.mark.req("STR-LIM-015")
 @pytest.mark.parametrize(
     ("config", "block", "body"),
     [

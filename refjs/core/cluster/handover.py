@@ -138,7 +138,8 @@ class Handovers:
         has_work = self._transfer_drained_groups(now)
         for name, until in list(self._paused_until.items()):
             group = self._logs.groups.get(name)
-            if group is not None and group.raft.leads() and name not in self._departures:
+            # A paused stream may still be starting its consumers.
+            if group is not None and group.raft.leads() and not group.is_paused and name not in self._departures:
                 has_work |= self._adopt_sessions(group)
                 self._broadcast_and_resume_input(name, now)
             elif now >= until or self.input.is_full():

@@ -175,7 +175,7 @@ class ForConsumer:
         self.entry = entry
 
 
-LongRemoval: TypeAlias = Purge | DeleteConsumer | RemoveUnneeded
+LongRemoval: TypeAlias = Purge | DeleteConsumer | RemoveUnneeded | Adopt
 
 RareEntry: TypeAlias = (
     PublishBatch
@@ -392,7 +392,7 @@ def decode_long_removal(data: bytes) -> LongRemoval:
     """Decode the result of ``encode_long_removal``. Raise ``CorruptData`` if the bytes are another entry."""
     reader = Reader(data)
     entry = None if Reader(data).u64() == _BEGIN_REMOVAL else _read_entry(reader)
-    if not isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded)):
+    if not isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded, Adopt)):
         raise CorruptData("the beginning of a removal names an entry that is not a removal")
     reader.end()
     return entry

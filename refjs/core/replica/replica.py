@@ -181,6 +181,10 @@ class Replica:
         if self.begun and isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded)):
             last = DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
             self.begun.pop(encode_long_removal(last), None)
+        elif self.begun and isinstance(entry, Adopt):  # It has a later timestamp than the entry that was announced.
+            for key, announced in list(self.begun.items()):
+                if isinstance(announced, Adopt) and announced.revision <= entry.revision:
+                    del self.begun[key]
         match entry:  # In compiled code, ``match`` is slower than ``isinstance``, so only rare entries use it.
             case PublishBatch():
                 return (yield from self._publish_batch(entry))

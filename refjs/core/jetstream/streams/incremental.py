@@ -16,7 +16,7 @@ expire messages                ``Expire`` with an earlier timestamp       ``Expi
 
 Each step is a log entry, so the replicas agree after every step. Readers wait at the stream's ``ReadGate`` from the
 first step until the last entry has been applied. If the leader stops in between, the next one finishes the removal
-first. It finds a purge or a deletion in a ``BeginRemoval`` entry, an update in the metadata, and an expiry by the time.
+first. It finds a purge, a deletion or an update in a ``BeginRemoval`` entry, and an expiry by the time.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.group_restore import RestoringGroup
 from refjs.core.replica.entries import (
+    Adopt,
     BeginRemoval,
     DeleteConsumer,
     GroupEntry,
@@ -46,6 +47,7 @@ from refjs.core.stream.incremental import end_seq_for_count
 from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
 from refjs.core.stream.store import MessageStore, stored_size_for_length
 from refjs.core.types.config import Retention, StreamConfig
+from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.rules_level import RULES_11
 from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
@@ -178,9 +180,13 @@ def _sweep_purge(stream: SweptStream, last: Purge, answer: Answer) -> None:
     Sweep(stream, PURGE, make, lambda: len(store) - last.keep, finish, last.seq).propose_next_removal(stream.engine.now)
 
 
-def resume_removal(stream: SweptStream, last: LongRemoval, delete: Callable[[str], None]) -> None:
-    """Finish a removal that an earlier leader has begun. ``delete`` deletes a consumer as a request would."""
-    if isinstance(last, Purge):
+def resume_removal(
+    stream: SweptStream, last: LongRemoval, delete: Callable[[str], None], update: Callable[[Adopt], None]
+) -> None:
+    """Finish a removal that an earlier leader has begun. ``delete`` and ``update`` do what a request would do."""
+    if isinstance(last, Adopt):
+        update(last)
+    elif isinstance(last, Purge):
         _sweep_purge(stream, last, lambda _outcome: None)
     elif isinstance(last, RemoveUnneeded):
         _sweep_unneeded(stream, last)
@@ -297,26 +303,25 @@ def next_expire_timestamp(swept: SweptStream, now: Nanos) -> Nanos:
     return now if message is None else min(max(message.ts + config.max_age, deadline), now)
 
 
-def trim_before_update(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
+def trim_before_update(stream: SweptStream, update: Adopt, finish: Callable[[], None]) -> None:
     """Incrementally remove the messages that a new configuration does not allow, and then call ``finish``.
 
     The ``finish`` callback proposes the stream update.
     """
-    stream.pause.read(_trim_to_limits(stream, config, list(ENFORCEMENT_ORDER), finish))
+    stream.pause.read(_trim_to_limits(stream, update, list(ENFORCEMENT_ORDER), finish))
 
 
-def _trim_to_limits(
-    stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]
-) -> Steps[None]:
+def _trim_to_limits(stream: SweptStream, update: Adopt, limits: list[Limit], finish: Callable[[], None]) -> Steps[None]:
     """Start the steps for the first of ``limits`` that many messages exceed. Without any, call ``finish``.
 
     The limits are enforced in the same order that ``Replica`` uses for a stream update, and the retention policy last.
     """
-    replica, few = stream.replica, _count_few(stream)
+    replica, few, config = stream.replica, _count_few(stream), decode_stream_config(update.config)
     store, before = replica.stream.store, replica.stream.config
     for at, limit in enumerate(limits):
         if is_enforced(limit, before, config) and (yield from _has_many_over_limit(stream, config, limit)):
-            _sweep_limit(stream, config, limit, partial(_trim_to_limits, stream, config, limits[at + 1 :], finish))
+            _begin_update(stream, update)
+            _sweep_limit(stream, config, limit, partial(_trim_to_limits, stream, update, limits[at + 1 :], finish))
             return
     is_many = False
     if is_change_to_interest(before.retention, config.retention):
@@ -325,11 +330,18 @@ def _trim_to_limits(
         )
         is_many = len((yield from search)) > few
     if is_many:
+        _begin_update(stream, update)
         Sweep(stream, UPDATE, RemoveUnneeded, lambda: len(store), lambda _count: finish()).propose_next_removal(
             stream.engine.now
         )
     else:
         finish()
+
+
+def _begin_update(stream: SweptStream, update: Adopt) -> None:
+    """Log an update before its steps, because the next leader may find only a later update in the metadata."""
+    if _can_resume_removals(stream):
+        stream.propose(BeginRemoval(update))
 
 
 def _sweep_limit(stream: SweptStream, config: StreamConfig, limit: Limit, rest: Callable[[], Steps[None]]) -> None:

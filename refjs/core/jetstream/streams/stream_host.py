@@ -45,7 +45,7 @@ from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
 from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
 from refjs.core.jetstream.streams.held_publishes import HeldPublishes
-from refjs.core.jetstream.streams.incremental import delete_consumer, resume_removal, trim_before_update
+from refjs.core.jetstream.streams.incremental import delete_consumer, resume_removal
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
 from refjs.core.jetstream.streams.rare_entries import ServedStream, finish_entry, follow_up_rare_entry
@@ -55,6 +55,7 @@ from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
 from refjs.core.jetstream.streams.stream_pause import StreamPause
 from refjs.core.jetstream.streams.stream_reports import build_stream_info, encode_unstored_ack, publish_terminated
+from refjs.core.jetstream.streams.stream_updates import StreamUpdates
 from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
 from refjs.core.replica.entries import (
     Adopt,
@@ -91,13 +92,14 @@ from refjs.core.stream.publish_headers import msg_id_if_only_header
 from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
-from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.records import GroupInfo, StreamInfo
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
 
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
+_CONSUMER_START_WORK: Final = 4
 _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], None]"
 
 
@@ -107,9 +109,9 @@ class StreamHost(ServedStream):
 
     __slots__ = (
         "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten", "_held",
-        "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_was_open", "account",
-        "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches", "gate", "leading", "log",
-        "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring", "scheduler",
+        "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_updates", "_was_open",
+        "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches", "gate",
+        "leading", "log", "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring", "scheduler",
     )  # fmt: skip
 
     def __init__(
@@ -132,6 +134,7 @@ class StreamHost(ServedStream):
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.gate
         )
         self._rollups = RollupPurges(self)
+        self._updates = StreamUpdates(self)
         self.expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._checkpoints = CheckpointTimer(engine, lambda: self.log)
@@ -209,8 +212,8 @@ class StreamHost(ServedStream):
             self.leading = True
             self.restoring = begin_restore(self.engine, self.account, self.quota, self)
             self.quota.mark_usage_stale(self.name)
-            if self.restoring is None:
-                self._start_serving()
+            if self.restoring is None:  # A standalone server starts its streams before it has clients.
+                self._start_serving(may_pause=not self.engine.cluster_view.is_standalone)
 
     def apply_restore_part(self, part: GroupEntry) -> None:
         """Append and apply one entry of a restore, before the stream starts serving clients (STR-RST-003)."""
@@ -226,22 +229,32 @@ class StreamHost(ServedStream):
         self.replica.stream.free_memory()
         self.engine.free_discarded_messages(self.replica.stream.store.discarded)
 
-    def _start_serving(self) -> None:
+    def _start_serving(self, *, may_pause: bool = False) -> None:
         forgotten, self._forgotten = self._forgotten, []
         is_interest = self.replica.stream.config.retention is Retention.INTEREST
         for name in forgotten:
             self.propose(DeleteConsumer(name, keeps_messages=is_interest))
         self._subscribe_to_subjects()
-        for consumer in self.replica.consumers.values():
+        if may_pause and not self.pause.is_on:
+            self.pause.read(self._take_over())
+        else:
+            finish(self._take_over())
+
+    def _take_over(self) -> Steps[None]:
+        """Start the consumers and the stream's own work, unless this server is deposed meanwhile."""
+        for consumer in list(self.replica.consumers.values()):
             self.start_serving_consumer(consumer, takes_over=True)
+            yield _CONSUMER_START_WORK
+            if not self.leading:
+                return
         self.scheduler.start_serving(self.replica.stream)
         self.expiry.start()
         self._rollups.take_over()
-        for last in list(self.replica.begun.values()):
-            resume_removal(self, last, lambda name: self.consumers[name].delete())
         store = self.replica.stream.store
         if self.replica.revision < self.assignment.revision and len(store):
             self.gate.close(UPDATE, store.last_seq + 1)  # The previous leader may have begun to apply the update.
+        for last in list(self.replica.begun.values()):
+            resume_removal(self, last, lambda name: self.consumers[name].delete(), self._updates.add)
         self._propose_config_if_stale()
         self._sources.follow(self.replica.stream.config)
         self.leader_advisory_publisher().publish_leader_elected()
@@ -249,12 +262,9 @@ class StreamHost(ServedStream):
     def _propose_config_if_stale(self) -> None:
         """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
         if self.replica.revision < self.assignment.revision:
-            trim_before_update(self, decode_stream_config(self.assignment.config), self._propose_config)
+            self._updates.add(make_adopt_entry(self.assignment, self.timestamp()))
         else:
             self._pending_answers.send_or_discard_queued(leading=self.leading)
-
-    def _propose_config(self) -> None:
-        self.propose(make_adopt_entry(self.assignment, self.timestamp()))
 
     def stop_serving(self) -> None:
         """Stop serving clients, because this replica is no longer the leader or the stream was removed."""
@@ -284,12 +294,12 @@ class StreamHost(ServedStream):
 
     def delete(self) -> None:
         """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
-        for host in self.consumers.values():
-            host.stop_serving("Consumer Deleted")
-            self.advisories.consumer_action(host.name, "delete")
+        for name in self.replica.consumers if self.leading and self.restoring is None else ():
+            if name in self.consumers:  # A new leader may not have started all of them yet.
+                self.consumers.pop(name).stop_serving("Consumer Deleted")
+            self.advisories.consumer_action(name, "delete")
         if self.leading:
             self.advisories.stream_action("delete")
-        self.consumers = {}
         self._sources.stop(for_good=True)
         self.remove_local_replica()
 
@@ -560,7 +570,8 @@ class StreamHost(ServedStream):
         if isinstance(entry, Purge):
             self._rollups.on_purge_applied(entry)
         if isinstance(entry, Adopt):
-            self.gate.open(UPDATE)
+            if entry.revision >= self.assignment.revision:  # Otherwise, a later update may have begun its steps.
+                self.gate.open(UPDATE)
             self._on_config_applied(entry)
         elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
             self.engine.free_discarded_messages(self.replica.stream.store.discarded)

@@ -58,7 +58,8 @@ class StreamPause:
         self.unapplied: list[tuple[int, GroupEntry]] = []
         """The entries that were taken from the log together with the one that has paused the stream."""
         self._steps: Steps[None] | None = None
-        self._applies = False
+        self.applies = False
+        """Whether the job applies a log entry, so that the replica is half changed."""
         self._is_due = False
         self._deferred: deque[Callable[[], None]] = deque()
         self._timer = Timer(self._on_next_turn)
@@ -106,14 +107,14 @@ class StreamPause:
         elif not host.replica.revision or host.log.has_unerased_messages():
             finish(steps)
         else:
-            self.is_on, self._steps, self._applies = True, steps, applies
+            self.is_on, self._steps, self.applies = True, steps, applies
             host.log.set_paused(is_paused=True)
             host.gate.close(PAUSE, FAR)
             host.engine.timers.set_for_next_turn(self._timer)
 
     def _on_next_turn(self, _now: Nanos) -> None:
         # An entry continues where the log applies entries, because a Raft group handles disk damage there.
-        if self._applies or self._advance():
+        if self.applies or self._advance():
             self._is_due = True
             if not self._host.log.request_processing():
                 self._host.process_log_changes()
@@ -122,7 +123,7 @@ class StreamPause:
         """Do the next part of the job, and return whether it has ended. If it raises, it ends in the next turn."""
         engine, steps = self._host.engine, self._steps
         engine.timers.set_for_next_turn(self._timer)
-        if self._applies:
+        if self.applies:
             paging.make_room(self._host.replica.stream.store)  # An expiry can store a marker for every subject.
         if steps is not None and self._host.gate.is_overfull:
             finish(steps)
@@ -158,7 +159,7 @@ class StreamPause:
     def cancel(self) -> None:
         """End the pause, because the replica is being discarded. A request that is being answered still is."""
         steps, self._steps = self._steps, None
-        if steps is not None and not self._applies:
+        if steps is not None and not self.applies:
             with suppress(LostBodyError, UnreadableMessage):
                 finish(steps)
         self.is_on = self._is_due = False
