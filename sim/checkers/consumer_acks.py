@@ -274,7 +274,7 @@ def _has_only_stops(evidence: Evidence) -> bool:
         return False
     return not any(isinstance(each, Crash) for each in plan.clients or ()) and all(
         isinstance(each, Kill | PowerFailure | StepDown)
-        or (isinstance(each, Ambush) and each.blow in (Blow.KILL, Blow.POWER_FAILURE))
+        or (isinstance(each, Ambush) and each.blow not in (Blow.PARTITION, Blow.PAUSE))
         for each in plan.faults
     )
 

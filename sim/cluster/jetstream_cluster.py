@@ -43,6 +43,7 @@ from refjs.core.engine.events import (
     DiskSynced,
     Reload,
     Send,
+    Stopping,
     SyncDisk,
 )
 from refjs.core.engine.router import RouteTo
@@ -65,6 +66,7 @@ from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
 from sim.cluster.faulty_logs import inject_recovery_bugs
 from sim.cluster.faulty_replicas import restore_stale_metadata, snapshot_metadata, treat_pending_as_acked
+from sim.cluster.long_work import list_long_work_cues
 from sim.cluster.profiles import SAFE, KnownBug, Profile, ServerProfiles
 from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.cluster.read_batching import pop_merged_event
@@ -189,6 +191,13 @@ class _Machine(Machine[NodeEvent]):
             self._perform_effect(effects[0])
         elif effects:
             self._perform_effects(effects)
+        if self.node.broker.engine.gates.closed:
+            for cue in list_long_work_cues(self.node.broker):
+                self._server.emit_cue(cue)
+
+    def prepare_shutdown(self, now: Nanos) -> None:
+        self.step(Stopping(), now)
+        self.watch()
 
     def take(self, waiting: deque[NodeEvent]) -> NodeEvent:
         return pop_merged_event(waiting) if self._cluster.as_served else waiting.popleft()

@@ -22,6 +22,7 @@ from refjs.core.engine.events import (
     Event,
     Reload,
     Send,
+    Stopping,
     SyncDisk,
 )
 from refjs.core.engine.fsync_gate import FsyncGate
@@ -36,6 +37,7 @@ from sim.checkers.online.replica_audit import Auditor, Promises, Store, required
 from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
+from sim.cluster.long_work import list_long_work_cues
 from sim.cluster.profiles import SAFE, ServerProfiles
 from sim.cluster.small_sizes import get_turn_limits
 from sim.histories.history import History
@@ -113,6 +115,12 @@ class _Machine(Machine[Event]):
             self.check_disk_recovery()
         for effect in effects:
             self._perform_effect(effect)
+        if self.broker.engine.gates.closed:
+            for cue in list_long_work_cues(self.broker):
+                self._server.emit_cue(cue)
+
+    def prepare_shutdown(self, now: Nanos) -> None:
+        self.step(Stopping(), now)
 
     def check_disk_recovery(self) -> None:
         """Compare each file-backed stream with the state that a restart would recover from disk."""

@@ -14,6 +14,7 @@ from sim.limits import Count, Millis, Number, PositiveMillis
 from sim.wording import format_count
 from sim.world.cues import Cue
 from sim.world.disk import Fate
+from sim.world.server import Server
 
 
 @unique
@@ -24,6 +25,8 @@ class Blow(StrEnum):
     POWER_FAILURE = "power_failure"
     PARTITION = "partition"
     PAUSE = "pause"
+    SHUTDOWN = "shutdown"
+    """The server exits cleanly and at once, as on SIGINT, and then behaves as if it had been killed."""
 
 
 @unique
@@ -48,6 +51,7 @@ _BLOWS: Final = {
     Blow.POWER_FAILURE: "loses power",
     Blow.PARTITION: "is partitioned",
     Blow.PAUSE: "is paused",
+    Blow.SHUTDOWN: "shuts down",
 }
 
 
@@ -121,8 +125,19 @@ class _Waiting:
     def _inject_triggered_faults(self, server: str) -> None:
         if self._left:
             self._left -= 1
-            self._heals = [blow.inject(self._context) for blow in self._build_faults(self._select_victims(server))]
+            victims = self._select_victims(server)
+            if self._ambush.blow is Blow.SHUTDOWN:
+                victims = self._prepare_shutdowns(victims)
+            self._heals = [blow.inject(self._context) for blow in self._build_faults(victims)]
             self._context.world.after(self._ambush.down_ms * MILLISECOND, self._heal_injected_faults)
+
+    def _prepare_shutdowns(self, victims: tuple[str, ...]) -> tuple[str, ...]:
+        """Let the victims do their last step, and return their names."""
+        hosts = self._context.resolve(victims)
+        for host in hosts:
+            if isinstance(host, Server):
+                host.prepare_shutdown()
+        return tuple(host.name for host in hosts)
 
     def _heal_injected_faults(self) -> None:
         heals, self._heals, self._heard = self._heals, [], 0
@@ -147,7 +162,7 @@ class _Waiting:
         ambush = self._ambush
         when = self._context.world.now // MILLISECOND, ambush.down_ms
         match ambush.blow:
-            case Blow.KILL:
+            case Blow.KILL | Blow.SHUTDOWN:
                 return [Kill(*when, victim) for victim in victims]
             case Blow.POWER_FAILURE:
                 return [PowerFailure(*when, victims, ambush.fate, ambush.writes)]

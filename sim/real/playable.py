@@ -97,6 +97,8 @@ def _substitute_fault(fault: f.Fault, *, can_upgrade: bool) -> tuple[tuple[f.Fau
             return (restart,), "--upgrade-to was not given", "a rolling restart"
         case f.Ambush(blow=f.Blow.POWER_FAILURE) if fault.cue in VISIBLE_CUES:
             return (replace(fault, blow=f.Blow.KILL, writes=0),), _UNSYNCED, "a kill"
+        case f.Ambush(blow=f.Blow.SHUTDOWN) if fault.cue in VISIBLE_CUES:
+            return (replace(fault, blow=f.Blow.KILL),), "a clean exit takes too long to hit the event", "a kill"
         case f.Ambush() if fault.cue in VISIBLE_CUES:
             return (fault,), "", ""
         case f.Pause(deaf=True):

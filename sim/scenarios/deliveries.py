@@ -24,7 +24,7 @@ _FIRST_MS: Final = 2_000
 _HEAL_MS: Final = 6_000
 _END_MS: Final = 20_000
 _QUICKER: Final = 8
-_POLICIES: Final[dict[str, dict[str, object]]] = {
+ACK_POLICIES: Final[dict[str, dict[str, object]]] = {
     "none": {"ack_policy": "none"},
     "all": {"ack_policy": "all", "ack_wait": SECOND},
     "once": {"ack_wait": SECOND, "max_deliver": 1},
@@ -82,9 +82,9 @@ def _generate_clients(rng: Rng, replicas: int) -> tuple[Action, ...]:
     """Return a stream with a publisher, and a push or pull consumer with one client for each ack policy."""
     retention = ("limits", "interest", "workqueue")[rng.below(3)]
     clients: list[Action] = [AddStream(_ELECTED_MS, replicas=replicas, config={"retention": retention})]
-    for name in ["once"] if retention == "workqueue" else _POLICIES:
+    for name in ["once"] if retention == "workqueue" else ACK_POLICIES:
         pushed = {"deliver_subject": f"push.{name}"} if rng.below(2) else {}
-        clients.append(AddConsumer(_ELECTED_MS, consumer=name, config=_POLICIES[name] | pushed))
+        clients.append(AddConsumer(_ELECTED_MS, consumer=name, config=ACK_POLICIES[name] | pushed))
         clients.append(Work(0, name, consumer=name))
     if retention == "limits":
         clients.append(Follow(0, "ordered"))

@@ -35,6 +35,7 @@ from sim.scenarios.fuzz import (
 )
 from sim.scenarios.gallery import scenario_for_published_bug
 from sim.scenarios.leafnodes import leaf_clusters
+from sim.scenarios.long_operations import long_operations, long_operations_standalone
 from sim.scenarios.machines import (
     admin_operations,
     clock_skew,
@@ -97,9 +98,8 @@ _ALL: Final = (
     silent_corruption(),
 )
 
-_BY_NAME: Final = {
-    scenario.name: scenario for scenario in (*_ALL, deliveries(), deliveries_standalone(), workloads(_ALL))
-}
+_BETWEEN_STEPS: Final = (deliveries(), deliveries_standalone(), long_operations(), long_operations_standalone())
+_BY_NAME: Final = {scenario.name: scenario for scenario in (*_ALL, *_BETWEEN_STEPS, workloads(_ALL))}
 
 
 class _Scenarios(Mapping[str, Scenario]):
@@ -127,7 +127,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
 INTERNAL_SCENARIOS: Final = frozenset({
     "fuzz", "configurations", "vectors", "traces", "surveys", "workloads", "raft_group", "raft_fuzz",
     "silent_corruption", "fuzz_small", "configurations_small", "traces_small", "corruption_small",
-    "deliveries", "deliveries_standalone",
+    "deliveries", "deliveries_standalone", "long_operations", "long_operations_standalone",
 })  # fmt: skip
 """The scenarios that serve only refjs's own tests. ``refjs sim list`` shows them with ``--all``."""
 

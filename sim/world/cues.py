@@ -16,7 +16,7 @@ Listener: TypeAlias = Callable[[str], None]
 
 @unique
 class Cue(StrEnum):
-    """A server event that can trigger a fault. Startup and disk events also occur on a standalone server."""
+    """A server event that can trigger a fault. All but the events of Raft also occur on a standalone server."""
 
     STARTS = "starts"
     SYNCS = "syncs"
@@ -41,6 +41,12 @@ class Cue(StrEnum):
     SENDS_A_SNAPSHOT = "sends_a_snapshot"
     HOLDS_PART_OF_A_SNAPSHOT = "holds_part_of_a_snapshot"
     INSTALLS_A_SNAPSHOT = "installs_a_snapshot"
+    REMOVES_IN_STEPS = "removes_in_steps"
+    """The server ends a turn in the middle of a large removal, such as a purge."""
+    PAUSES_A_STREAM = "pauses_a_stream"
+    """The server ends a turn in the middle of a search, a checkpoint or the start of a stream's consumers."""
+    PAUSES_IN_AN_ENTRY = "pauses_in_an_entry"
+    """The server ends a turn in the middle of a log entry, such as a rollup."""
 
 
 @final

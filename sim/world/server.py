@@ -57,6 +57,9 @@ class Machine(ABC, Generic[E]):
         """Remove and return the queued event that the node should process next."""
         return waiting.popleft()
 
+    def prepare_shutdown(self, now: Nanos) -> None:
+        """Do what the node does before its process exits cleanly."""
+
     def watch(self) -> None:
         """Inspect the node's internal state after a step."""
 
@@ -174,6 +177,19 @@ class Server(Generic[E]):
         if self.life is not ProcessState.DOWN:
             self._stop_process(power=False)
             self.disk.end_process()
+
+    def prepare_shutdown(self) -> None:
+        """Let a running server do its last step before a clean exit. The caller ends the process."""
+        if self.life is ProcessState.RUNNING:
+            assert self._machine is not None
+            try:
+                self._machine.prepare_shutdown(self.now())
+            except PowerCut:
+                self._run_power_cut_callback()
+
+    def emit_cue(self, cue: Cue) -> None:
+        """Tell the waiting faults that ``cue`` has occurred on this server."""
+        self._world.cues.emit(cue, self.name)
 
     def fail_power(self, fate: Fate) -> int:
         """Cut the server's power, discard unsynced writes, and return the number of lost writes."""

@@ -19,6 +19,7 @@ from refjs.conform.traces.setup import Setup, jetstream_server_limits, security_
 from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.turn import DEFAULT_LIMITS, TurnLimits
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MILLISECOND, Nanos
@@ -90,8 +91,11 @@ def raw_refjs_recording(trace: Trace, prefix: str, profile: Profile = DEFAULT) -
 class LocalServer:
     """A refjs broker in this process that a trace can restart and configure."""
 
-    def __init__(self, profile: Profile, *, has_disk: bool, ping_interval: Nanos = 0) -> None:
+    def __init__(
+        self, profile: Profile, *, has_disk: bool, ping_interval: Nanos = 0, turn: TurnLimits = DEFAULT_LIMITS
+    ) -> None:
         self._profile = profile
+        self._turn = turn
         self._ping_interval = ping_interval or BrokerOptions().ping_interval
         self._disk = MemoryDisk() if has_disk else None
         self._setup = Setup()
@@ -102,7 +106,7 @@ class LocalServer:
     def _start_broker(self, now: Nanos) -> Broker:
         security, bounds = security_config_of(self._setup), jetstream_server_limits(self._setup)
         options = BrokerOptions(server_name="refjs", profile=self._profile, security=security, bounds=bounds)
-        options.ping_interval = self._ping_interval
+        options.ping_interval, options.turn = self._ping_interval, self._turn
         options.timed_checkpoints = False  # The generator aims its steps at the timers that clients can observe.
         self._starts += 1
         self.broker = Broker(options, now=now, seed=self._starts, disk=self._disk)

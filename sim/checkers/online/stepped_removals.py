@@ -21,7 +21,14 @@ from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams.direct_get import DirectGet
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica.entries import Adopt, DeleteConsumer, PublishBatch, ReleaseForConsumer, RemoveUnneeded
+from refjs.core.replica.entries import (
+    Adopt,
+    BeginRemoval,
+    DeleteConsumer,
+    PublishBatch,
+    ReleaseForConsumer,
+    RemoveUnneeded,
+)
 from refjs.core.replica.outcomes import BatchStored, PublishOutcomes, list_rollup_purges
 from refjs.core.stream.entries import (
     Expire,
@@ -62,8 +69,15 @@ class _Term:
         self.proposed = self.checked
         self.removals: dict[type, tuple[Seq, list[Seq]]] = {}
         """For each unfinished removal, the last sequence when it began, and the older messages read since."""
+        self.requested: dict[type, Seq] = {}
+        """The last sequence when an unapplied entry of each kind that can begin a removal was proposed.
+
+        A message that was still being replicated at that time is as new as one that is published during the removal.
+        """
         if host.replica.revision < host.assignment.revision:
             self.removals[Adopt] = (last_seq, [])
+        for last in host.replica.begun.values():  # An earlier leader has begun them.
+            self.removals[type(last)] = (last_seq, [])
 
 
 @final
@@ -82,7 +96,9 @@ class SteppedRemovals:
     def on_propose(self, host: StreamHost, entry: object, *_answer: object) -> None:
         """Take an ``Expire`` entry for a new check, unless the previous check has left messages or has its time."""
         term, stream = self._terms.get(host), host.replica.stream
-        if term is not None and isinstance(entry, Expire):
+        if term is not None and isinstance(entry, (BeginRemoval, *_LAST_ENTRY)):
+            term.requested.setdefault(type(entry), stream.store.last_seq)
+        elif term is not None and isinstance(entry, Expire):
             deadline = stream.next_deadline()
             if entry.timestamp <= term.proposed[0] or (deadline is not None and deadline <= term.proposed[0]):
                 self.steps += 1
@@ -93,6 +109,10 @@ class SteppedRemovals:
         """Assert that a part of a removal has taken no message that was read after the removal began."""
         term, store = self._terms.get(host), host.replica.stream.store
         if term is None:
+            return
+        began = term.requested.pop(type(entry), store.last_seq)
+        if isinstance(entry, BeginRemoval):
+            term.removals.setdefault(type(entry.last), (began, []))
             return
         if _depends_on_stored_messages(host, entry, outcome):
             self.on_count(host)
@@ -107,7 +127,7 @@ class SteppedRemovals:
             read[:] = [seq for seq in read if seq not in gone]
         if type(entry) in _LAST_ENTRY:
             self.steps += 1
-            term.removals.setdefault(kind, (store.last_seq, []))
+            term.removals.setdefault(kind, (began, []))
         else:
             term.removals.pop(kind, None)
         if isinstance(outcome, Skipped | BatchStored) and list_rollup_purges(outcome):
@@ -167,7 +187,7 @@ def _depends_on_stored_messages(host: StreamHost, entry: object, outcome: object
 
 
 @contextmanager
-def _call_first(owner: object, name: str, watch: Callable[..., object]) -> Iterator[None]:
+def call_first(owner: object, name: str, watch: Callable[..., object]) -> Iterator[None]:
     """Call ``watch`` with the positional arguments of each call to a function, before the function itself."""
     original = getattr(owner, name)
 
@@ -209,15 +229,15 @@ def judge_stepped_removals() -> Iterator[SteppedRemovals]:
             judge.on_count(each.host)
 
     with ExitStack() as stack:
-        stack.enter_context(_call_first(StreamHost, "_start_serving", judge.on_lead))
-        stack.enter_context(_call_first(StreamHost, "propose", judge.on_propose))
-        stack.enter_context(_call_first(StreamHost, "_on_entry_applied", judge.on_applied))
-        stack.enter_context(_call_first(stream_api, "select_in_steps", on_get))
-        stack.enter_context(_call_first(DirectGet, "_send_message", on_direct_get))
-        stack.enter_context(_call_first(ConsumerHost, "_build_message", on_delivery))
-        stack.enter_context(_call_first(StreamHost, "info", judge.on_count))
-        stack.enter_context(_call_first(StreamHost, "_refuse_publish", judge.on_refusal))
-        stack.enter_context(_call_first(leader_info, "answer_meta_query_for_stream", on_leader_query))
-        stack.enter_context(_call_first(jsz, "_account_json", on_account_page))
-        stack.enter_context(_call_first(jsz, "_add_stream_totals", on_totals))
+        stack.enter_context(call_first(StreamHost, "_start_serving", judge.on_lead))
+        stack.enter_context(call_first(StreamHost, "propose", judge.on_propose))
+        stack.enter_context(call_first(StreamHost, "_on_entry_applied", judge.on_applied))
+        stack.enter_context(call_first(stream_api, "select_in_steps", on_get))
+        stack.enter_context(call_first(DirectGet, "_send_message", on_direct_get))
+        stack.enter_context(call_first(ConsumerHost, "_build_message", on_delivery))
+        stack.enter_context(call_first(StreamHost, "info", judge.on_count))
+        stack.enter_context(call_first(StreamHost, "_refuse_publish", judge.on_refusal))
+        stack.enter_context(call_first(leader_info, "answer_meta_query_for_stream", on_leader_query))
+        stack.enter_context(call_first(jsz, "_account_json", on_account_page))
+        stack.enter_context(call_first(jsz, "_add_stream_totals", on_totals))
         yield judge

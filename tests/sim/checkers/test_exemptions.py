@@ -20,6 +20,8 @@ EXEMPT: Final[dict[str, Exemption]] = {
     "power_cuts": SHORT_RUN,
     "deliveries": SHORT_RUN,
     "deliveries_standalone": STANDALONE,
+    "long_operations": SHORT_RUN,
+    "long_operations_standalone": STANDALONE,
     "raft_fuzz": SHORT_RUN,
     "leaf_clusters": dict.fromkeys(PROPERTY_IDS, "the servers run without JetStream"),
 }

@@ -44,6 +44,8 @@ BAIT: dict[Cue, tuple[Fault, ...]] = {
 }
 OF_FILES = Cue.CREATES_A_FILE, Cue.REMOVES_A_FILE
 """Raft alone never creates or removes files in this way."""
+OF_STREAMS = Cue.REMOVES_IN_STEPS, Cue.PAUSES_A_STREAM, Cue.PAUSES_IN_AN_ENTRY
+"""A bare Raft group has no stream. tests/sim/mutants/test_long_operations.py covers these cues."""
 OF_SNAPSHOTS = {
     Cue.COMPACTS_ITS_LOG,
     Cue.REPLACES_A_FILE,
@@ -73,7 +75,7 @@ def test_file_create_and_remove_trigger_a_fault_on_a_standalone_server(cue: Cue)
     assert outcome.result.kind is Kind.OK
 
 
-@pytest.mark.parametrize("cue", [cue for cue in Cue if cue not in OF_FILES])
+@pytest.mark.parametrize("cue", [cue for cue in Cue if cue not in OF_FILES + OF_STREAMS])
 @pytest.mark.long
 def test_every_raft_event_can_trigger_a_fault(cue: Cue) -> None:
     """Each cue fires under faults that provoke it. Timers and sizes depend on the seed, so several seeds are tried."""
@@ -116,6 +118,7 @@ def test_skip_option_ignores_the_first_trigger() -> None:
     ("blow", "mark"),
     [
         (Blow.KILL, Mark.KILLED),
+        (Blow.SHUTDOWN, Mark.KILLED),
         (Blow.POWER_FAILURE, Mark.POWER_FAILED),
         (Blow.PARTITION, Mark.CUT),
         (Blow.PAUSE, Mark.PAUSED),

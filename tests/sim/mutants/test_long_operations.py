@@ -1,0 +1,38 @@
+"""The simulator stops servers between the steps of a long operation, and notices one that has happened only in part."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim.histories.records import Failed
+from sim.mutants.patch import Patch, apply_mutants, mutant_from_patch
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.scenario import run
+
+pytestmark = [pytest.mark.long, pytest.mark.req("STR-LIM-015")]
+
+NO_RESUMPTION = Patch(module="refjs.core.jetstream.streams.incremental", function="resume_removal", insert="return")
+EARLY_CHECKPOINT = Patch(
+    module="refjs.core.replica.stream_log", function="StreamLog.set_paused", insert="is_paused = False"
+)
+
+
+def find_failure(name: str, seed: int) -> str:
+    """Return the text of the assertions that fail in one run of a scenario."""
+    return " ".join(text for each in run(SCENARIOS[name], seed).history.of(Failed) for text in each.findings)
+
+
+@pytest.mark.parametrize(
+    ("name", "patch", "says", "first"),
+    [
+        ("long_operations", NO_RESUMPTION, "but is unfinished", 1),
+        ("long_operations_standalone", NO_RESUMPTION, "but is unfinished", 1),
+        ("long_operations_standalone", EARLY_CHECKPOINT, "but not", 13),
+    ],
+    ids=["cluster", "standalone", "paused entry"],
+)
+def test_stops_leave_half_an_operation_only_in_a_mutant(name: str, patch: Patch, says: str, first: int) -> None:
+    """One mutant never finishes an interrupted removal, and the other writes checkpoints in the middle of an entry."""
+    with apply_mutants(mutant_from_patch(patch)):
+        seed = next(seed for seed in range(first, first + 20) if says in find_failure(name, seed))
+    assert [each for each in run(SCENARIOS[name], seed).result.verdicts if not each.ok] == []
