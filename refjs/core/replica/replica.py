@@ -178,13 +178,8 @@ class Replica:
         return (yield from outcome.steps) if isinstance(outcome, Unfinished) else outcome
 
     def _apply_uncommon_entry(self, entry: RareEntry) -> Steps[GroupOutcome]:
-        if self.begun and isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded)):
-            last = DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
-            self.begun.pop(encode_long_removal(last), None)
-        elif self.begun and isinstance(entry, Adopt):  # It has a later timestamp than the entry that was announced.
-            for key, announced in list(self.begun.items()):
-                if isinstance(announced, Adopt) and announced.revision <= entry.revision:
-                    del self.begun[key]
+        if self.begun:
+            self._end_removal(entry)
         match entry:  # In compiled code, ``match`` is slower than ``isinstance``, so only rare entries use it.
             case PublishBatch():
                 return (yield from self._publish_batch(entry))
@@ -206,6 +201,16 @@ class Replica:
                 return (yield from consumer_changes.delete_consumer(self, entry))
             case _:
                 return (yield from self._apply_removal(entry))
+
+    def _end_removal(self, entry: RareEntry) -> None:
+        """Forget the begun removal of which ``entry`` is the last entry, if there is one."""
+        if isinstance(entry, (Purge, DeleteConsumer, RemoveUnneeded)):
+            last = DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
+            self.begun.pop(encode_long_removal(last), None)
+        elif isinstance(entry, Adopt):  # It has a later timestamp than the entry that was announced.
+            for key, announced in list(self.begun.items()):
+                if isinstance(announced, Adopt) and announced.revision <= entry.revision:
+                    del self.begun[key]
 
     def _apply_removal(
         self, entry: Removal | Expire | ReleaseForConsumer | RemoveUnneeded | BeginRemoval
