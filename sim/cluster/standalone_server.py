@@ -20,6 +20,7 @@ from refjs.core.engine.events import (
     DiskSynced,
     Effect,
     Event,
+    Received,
     Reload,
     Send,
     Stopping,
@@ -32,6 +33,7 @@ from refjs.core.types.config import PersistMode, StorageKind
 from refjs.core.types.log_line import LogLine
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, Nanos
+from sim.checkers.online.durable_replies import DurableReplies
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
 from sim.cluster import final_state
@@ -79,6 +81,7 @@ class _Machine(Machine[Event]):
         self.port = Port(server)
         self.configuration = Configuration()
         self._store = Store(server.name, server.disk, self.configuration.keys)
+        self._replies = DurableReplies(auditor, self._store)
         self.broker: Broker | None = None
         self.give_up: Callable[[], None] = server.kill
         """A callback that terminates the process, as a real server does after an unrecoverable error."""
@@ -88,6 +91,7 @@ class _Machine(Machine[Event]):
     def boot(self, now: Nanos) -> None:
         self.port.without_power = False
         self._steps, self._last_promises = 0, {}
+        self._replies = DurableReplies(self._auditor, self._store)
         options = self.configuration.broker_options(self._server.name)
         options.sync_always = self._sync_always and not self._server.disk.is_lax
         options.turn = get_turn_limits()
@@ -107,7 +111,9 @@ class _Machine(Machine[Event]):
             return
         self._steps += 1
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
-            self._check_durable_before_reply(effects, self.broker.engine.router.fsyncs)
+            sent = [each.data for each in effects if isinstance(each, Send)]
+            self._replies.check_turn(self.stream_hosts(), event.operations if isinstance(event, Received) else [], sent)
+            self._check_durable_if_no_fsync_awaited(effects, self.broker.engine.router.fsyncs)
         for host in self.stream_hosts() if disk.is_healthy else []:
             if not host.pause.is_on:
                 self._auditor.check_invariants_if_due(self._server.name, host.assignment.group, host.replica)
@@ -129,8 +135,8 @@ class _Machine(Machine[Event]):
                 if not host.pause.is_on:
                     self._auditor.check_standalone_recovery(self._store, host)
 
-    def _check_durable_before_reply(self, effects: list[Effect], fsyncs: FsyncGate) -> None:
-        """Check that stream changes are durable if the server responds to clients and awaits no fsync.
+    def _check_durable_if_no_fsync_awaited(self, effects: list[Effect], fsyncs: FsyncGate) -> None:
+        """Check that all stream changes are durable, reported or not, if the server responds and awaits no fsync.
 
         The check is expensive, and the deliveries that follow an fsync leave some writes unsynced. The first step after
         an fsync is therefore checked only occasionally.
@@ -147,7 +153,7 @@ class _Machine(Machine[Event]):
                 self._last_promises[group] = promises
                 self._lagged += lags
                 if lags and (disk.durable_writes == settled or self._lagged.bit_count() == 1):
-                    self._auditor.check_power_loss_durability(self._store, host)
+                    self._auditor.check_power_loss_durability(self._store, host, promises)
 
     def stream_hosts(self) -> list[StreamHost]:
         """Return the ``StreamHost`` object of every stream on the server."""

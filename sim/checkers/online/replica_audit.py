@@ -123,12 +123,9 @@ class Auditor:
         )
         self._record_differences(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
-    def check_power_loss_durability(self, store: Store, host: StreamHost) -> None:
+    def check_power_loss_durability(self, store: Store, host: StreamHost, reported: Promises) -> None:
         """Record a violation if a power failure would lose messages or acks that a standalone server has confirmed."""
-        reported, stored = (
-            required_durable_state(host.replica),
-            required_durable_state(_recover_from_files(store, host, durable=True)),
-        )
+        stored = required_durable_state(_recover_from_files(store, host, durable=True))
         who = self._history.now, store.server, host.assignment.group
         if stored.last_seq < reported.last_seq:
             self._history.add(Promised(*who, "stream", reported.last_seq, stored.last_seq))

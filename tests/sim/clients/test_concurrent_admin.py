@@ -10,6 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace as replace_struct
 
+from refjs.core.engine.fsync_gate import FsyncGate, Post
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.stream_log import StreamLog
@@ -23,7 +24,19 @@ from sim.cluster.keys import Keys
 from sim.faults import DiskFull, Fault, Kill, Quota, Rekey
 from sim.histories.history import History
 from sim.histories.records import Delivered, Mark, Marked, VectorPlayed
-from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Meddle, Publish, Pull, UpdateConsumer, Work
+from sim.plans.actions import (
+    Action,
+    AddConsumer,
+    AddStream,
+    Backup,
+    Burst,
+    Inspect,
+    Meddle,
+    Publish,
+    Pull,
+    UpdateConsumer,
+    Work,
+)
 from sim.scenarios.scenario import Cluster, Run
 from sim.world import s2_blocks
 from sim.world.network import Network
@@ -206,6 +219,29 @@ def test_standalone_server_acking_before_sync_is_flagged(monkeypatch: pytest.Mon
 
     assert outcome.result.kind is Kind.SAFETY
     assert re.search("expected sequence 1 to be durable first, .* only up to sequence 0", findings(outcome)[0])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "early", [b'"seq":', b"$JS.ACK.", b"stream_info", b""], ids=["publish ack", "delivery", "stream info", "ack"]
+)
+def test_reply_that_leaves_while_its_fsync_is_awaited_is_flagged(monkeypatch: pytest.MonkeyPatch, early: bytes) -> None:
+    """The gate requests every fsync, but lets one kind of message pass before the fsync has completed."""
+    hold_unsynced = FsyncGate.hold_unsynced
+
+    def is_early(post: Post) -> bool:
+        message = post[1][0] if isinstance(post[1], list) else post[1]
+        return early in message.reply + message.body if early else not message.body
+
+    def release_early(gate: FsyncGate, posts: list[Post], depth: int) -> list[Post]:
+        return [*filter(is_early, posts), *hold_unsynced(gate, [each for each in posts if not is_early(each)], depth)]
+
+    monkeypatch.setattr(FsyncGate, "hold_unsynced", release_early)
+
+    outcome = run(SCENARIOS["fuzz"], 1, busy(1, more=(Inspect(0, "i1", every_ms=7),)))
+
+    assert outcome.result.kind is Kind.SAFETY
+    assert "to be durable first" in findings(outcome)[0]
 
 
 @pytest.mark.parametrize("seed", range(4))
