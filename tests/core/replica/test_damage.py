@@ -305,7 +305,7 @@ def test_a_lost_schedule_can_be_cancelled() -> None:
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-001")
 @pytest.mark.parametrize("later", [0, 1], ids=["last entry", "earlier entry"])
 def test_replayed_increment_of_a_lost_total_is_lost_instead_of_changed(later: int) -> None:
-    """The loss is logged only once, and the counter continues from its newest intact total."""
+    """The loss is logged only once, and the counter refuses increments until its damaged total is deleted."""
     server, disk = _with_counter()
     _publish(server, b"s.a", b"", Incr="4")
     for _ in range(later):
@@ -317,13 +317,14 @@ def test_replayed_increment_of_a_lost_total_is_lost_instead_of_changed(later: in
     assert f"messages {'3 to 4' if later else '3'} are lost, because they depend on damaged data" in line
     assert _errors(server) == [line]
     assert "error" in _publish(server, b"s.a", b"", Incr="8")
+    request(server, b"$JS.API.STREAM.MSG.DELETE.S", {"seq": 2, "no_erase": True})
     assert _publish(server, b"s.a", b"", Incr="8") == {"stream": "S", "seq": 4 + later, "val": "9"}
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-002")
 @pytest.mark.parametrize("is_last", [True, False], ids=["last entry", "earlier entry"])
 def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_last: bool) -> None:
-    """The server removes the unreadable total, and the refused increment uses no sequence."""
+    """The server keeps the unreadable total, and the refused increment uses no sequence."""
     server, disk = _with_counter()
     _lose(server, disk, b"SECOND")
     assert "error" in _publish(server, b"s.a", b"", Incr="4")
@@ -332,8 +333,26 @@ def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_
     _publish(server, b"s.b", b"", Incr="1")
     server.restart()
 
-    assert _subjects(server) == {"s.a": 1, "s.b": 1}
-    assert _extent(server) == (2, 3)
+    assert _subjects(server) == {"s.a": 2, "s.b": 1}
+    assert _extent(server) == (3, 3)
+
+
+@pytest.mark.req("STR-CTR-002")
+@pytest.mark.parametrize("no_erase", [True, False])
+def test_counter_with_a_damaged_total_refuses_increments_until_the_total_is_deleted(*, no_erase: bool) -> None:
+    """Neither a refused increment, a get nor a restart lets the counter continue from an older total."""
+    server, disk = _with_counter()
+    _lose(server, disk, b"SECOND")
+    for _ in range(2):
+        for _ in range(2):
+            assert "error" in _publish(server, b"s.a", b"", Incr="4")
+            assert "error" in request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": "s.a"})
+        assert "the counter 's.a' refuses increments until you delete that message" in _errors(server)[-1]
+        assert request(server, b"$JS.API.STREAM.INFO.S")["state"]["lost"]["msgs"] == [2]
+        server.restart()
+
+    request(server, b"$JS.API.STREAM.MSG.DELETE.S", {"seq": 2, "no_erase": no_erase})
+    assert _publish(server, b"s.a", b"", Incr="4")["val"] == "5"
 
 
 def _with_counter() -> tuple[VirtualServer, MemoryDisk]:
