@@ -57,6 +57,18 @@ def _publish(subject: str, block: bytes = b"", payload: bytes = b"x") -> Action:
     return act
 
 
+def _publish_expecting_wildcard(state: State) -> None:
+    expected = b"Nats-Expected-Last-Subject-Sequence"
+    block = b"NATS/1.0\r\n%b: 0\r\n%b-Subject: s.*.*\r\n\r\n" % (expected, expected)
+    assert b"wrong last sequence" in state.await_answer(state.client.ask("s.many.0", b"x", block)).payload
+
+
+def _publish_rollup_among_others(state: State) -> None:
+    plain, rollup = b"PUB s.many.0 1\r\nx\r\n", header("Nats-Rollup", "all")
+    state.client.send(plain + b"HPUB s.many.0 %d %d\r\n%b\r\n" % (len(rollup), len(rollup), rollup) + plain)
+    _publish("s.many.0")(state)
+
+
 def _publish_atomic_batch(state: State) -> None:
     first = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Rollup", b"sub")]
     state.await_answer(state.client.ask("s.many.0", b"x", headers.build(b"", first)))
@@ -227,6 +239,8 @@ OPERATIONS: Final = {
     "publish, expected subject": Operation(
         _publish("s.first.x", header("Nats-Expected-Last-Subject-Sequence", 1)), is_small=True
     ),
+    "publish, expected wildcard": Operation(_publish_expecting_wildcard),
+    "publish, pipelined rollup": Operation(_publish_rollup_among_others),
     "publish, rollup sub": Operation(_publish("s.many.0", header("Nats-Rollup", "sub"))),
     "publish, rollup all": Operation(_publish("s.many.0", header("Nats-Rollup", "all"))),
     "publish, atomic batch": Operation(_publish_atomic_batch),
@@ -245,6 +259,9 @@ OPERATIONS: Final = {
     "nak": Operation(_acknowledge("EACH", b"-NAK"), is_small=True),
     "term": Operation(_acknowledge("EACH", b"+TERM"), is_small=True),
     "ack all": Operation(_acknowledge("ALL", b"+ACK")),
+    "ack all, new deadlines": Operation(
+        _acknowledge("ALL", b"+ACK"), _create_consumer("ALL", ack_policy="all", ack_wait=2 * ACK_WAIT)
+    ),
     "timers": Operation(_wait(ACK_WAIT + SECOND)),
     "timer, max_age": Operation(_wait(6 * SECOND), _update(max_age=5 * SECOND, duplicate_window=SECOND)),
     "timer, delete markers": Operation(

@@ -27,10 +27,10 @@ from refjs.core.errors.table import BAD_REQUEST, ApiError
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.config import ConsumerConfig, StreamConfig
 from refjs.core.types.digits import parse_u64_text
-from refjs.core.types.json_members import Members
 from refjs.core.types.json_syntax import Json
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SequenceInfo
+from refjs.core.types.steps import Steps, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
 
 
@@ -208,22 +208,23 @@ def _read_sequence_info(record: Record | None) -> SequenceInfo:
     )
 
 
-def consumer_backup_json(backup: ConsumerBackup) -> str:
-    """Encode a consumer as a JSON record for a backup."""
-    state = Members()
-    state.add_raw_json("delivered", _sequence_pair_json(backup.delivered))
-    state.add_raw_json("ack_floor", _sequence_pair_json(backup.ack_floor))
-    if backup.pending:
-        waiting = [f'"{seq}":{{"Sequence":{first},"Timestamp":{since}}}' for seq, first, since in backup.pending]
-        state.add_raw_json("pending", "{" + ",".join(waiting) + "}")
-    if backup.redelivered:
-        state.add_raw_json(
-            "redelivered", "{" + ",".join([f'"{seq}":{n}' for seq, n in sorted(backup.redelivered.items())]) + "}"
-        )
-    members = Members()
-    members.add_raw_json("config", consumer_config_json(backup.config, None))
-    members.add_raw_json("state", state.to_json())
-    return members.to_json()
+def consumer_backup_json(backup: ConsumerBackup) -> Steps[list[bytes]]:
+    """Encode a consumer as a JSON record for a backup. The result is in pieces, because it can be large."""
+    config, delivered = consumer_config_json(backup.config, None), _sequence_pair_json(backup.delivered)
+    head = f'{{"config":{config},"state":{{"delivered":{delivered},"ack_floor":{_sequence_pair_json(backup.ack_floor)}'
+    pending = (f'"{seq}":{{"Sequence":{first},"Timestamp":{since}}}' for seq, first, since in backup.pending)
+    redelivered = yield from sort_in_steps(list(backup.redelivered))
+    counts = (f'"{seq}":{backup.redelivered[seq]}' for seq in redelivered)
+    pieces = [head.encode()]
+    for name, members in ((b"pending", pending), (b"redelivered", counts)):
+        opening = b',"%b":{' % name
+        for chunk in split_into_chunks(members):
+            pieces.append(opening + ",".join(chunk).encode())
+            opening = b","
+            yield 4
+        if opening == b",":
+            pieces.append(b"}")
+    return [*pieces, b"}}"]
 
 
 def _sequence_pair_json(sequences: SequenceInfo) -> str:

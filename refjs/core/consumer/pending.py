@@ -21,6 +21,7 @@ Any later ack deadline is clamped to this maximum.
 """
 
 _SOON: Final[Nanos] = 1 << 61
+_DROPPED_PER_REMOVAL: Final = 3
 _CHECKED_EVERY: Final = 256
 """The number of deliveries after which the consumer checks whether to free the records of acknowledged messages."""
 
@@ -146,7 +147,14 @@ class PendingSet:
             pending.is_removed = True
             if self._due:
                 self._due.pop(seq, None)
+            if pending.is_timed:  # Otherwise, one call of ``next_deadline`` would pay for a great many acks.
+                self._drop_outdated_timers(_DROPPED_PER_REMOVAL)
         return pending
+
+    def _drop_outdated_timers(self, most: int) -> None:
+        while most and self._timers and not self._is_timer_current(self._timers[0]):
+            heappop(self._timers)
+            most -= 1
 
     def redelivery_queue_length(self) -> int:
         """Return the length of the redelivery queue."""
@@ -173,8 +181,7 @@ class PendingSet:
     def next_deadline(self) -> Nanos | None:
         """Return the earliest ack deadline among the messages that are not queued for redelivery."""
         waiting = self._find_first_on_original_timer()
-        while self._timers and not self._is_timer_current(self._timers[0]):
-            heappop(self._timers)
+        self._drop_outdated_timers(len(self._timers))
         if not self._timers:
             return None if waiting is None else waiting.deadline
         return self._timers[0][0] if waiting is None else min(waiting.deadline, self._timers[0][0])

@@ -64,7 +64,7 @@ from refjs.core.stream.entries import (
 from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.message_index import VERSION as _INDEX_VERSION
 from refjs.core.stream.schedules import target_subject
-from refjs.core.stream.search import count_matching, find_next_message
+from refjs.core.stream.search import count_matching, find_last_message, find_next_message
 from refjs.core.stream.snapshot import (
     copy_to_body_store,
     encode_checkpoint_head_tail,
@@ -95,9 +95,8 @@ def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes], subj
     writer = Writer()
     writer.u64(_INDEX_VERSION)
     writer.write_raw_bytes(around[0])
-    paging.save_all_and_write_index(store, writer, subjects)
-    writer.write_raw_bytes(around[1])
-    return writer.to_bytes()
+    paging.save_all_and_write_index(store, writer, b"")
+    return b"".join([writer.to_bytes(), subjects, around[1]])  # The writer would copy these large parts twice.
 
 
 @final
@@ -155,11 +154,15 @@ class Replica:
         if isinstance(entry, Publish):
             if self.stream.window.ages and self.stream.window.has_many_expired(entry.timestamp):
                 return Unfinished(self._forget_ids_and_apply(entry, entry.timestamp))
+            if entry.header_size and self.stream.find_expected_pattern(entry):
+                return Unfinished(self._search_and_publish(entry))
             outcome = self._publish(entry, rolls_up=False)
             return outcome if self.stream.rollup is None else Unfinished(self._roll_up(outcome))
         if isinstance(entry, Publishes):
             if entry.messages and self.stream.window.has_many_expired(entry.messages[0].timestamp):
                 return Unfinished(self._forget_ids_and_apply(entry, entry.messages[0].timestamp))
+            if self._has_long_publish(entry):
+                return Unfinished(self._search_and_publish_each(entry))
             return PublishOutcomes([self._publish(message) for message in entry.messages])
         if isinstance(entry, ForConsumer):
             return self._for_consumer(entry)
@@ -176,6 +179,30 @@ class Replica:
         yield from self.stream.window.forget_in_steps(timestamp)
         outcome = self.start_entry(entry)
         return (yield from outcome.steps) if isinstance(outcome, Unfinished) else outcome
+
+    def _search_and_publish(self, entry: Publish) -> Steps[Outcome]:
+        """Publish a message in steps, because a wildcard in its condition or a rollup can match many subjects."""
+        stream = self.stream
+        if pattern := stream.find_expected_pattern(entry):
+            stream.found_last = ((yield from find_last_message(stream.store, pattern)),)
+        outcome = self._publish(entry, rolls_up=False)
+        stream.found_last = None
+        return (yield from self._roll_up(outcome))
+
+    def _has_long_publish(self, entry: Publishes) -> bool:
+        """Return whether one of the messages may be a rollup, or expects the last sequence of a wildcard."""
+        for each in entry.messages:
+            size = each.header_size
+            if size and (each.body.find(b"Nats-Rollup", 0, size) >= 0 or self.stream.find_expected_pattern(each)):
+                return True
+        return False
+
+    def _search_and_publish_each(self, entry: Publishes) -> Steps[GroupOutcome]:
+        outcomes: list[Outcome] = []
+        for message in entry.messages:
+            outcome = yield from self._search_and_publish(message)
+            outcomes.append(outcome)
+        return PublishOutcomes(outcomes)
 
     def _apply_uncommon_entry(self, entry: RareEntry) -> Steps[GroupOutcome]:
         if self.begun:

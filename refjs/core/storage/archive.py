@@ -36,14 +36,19 @@ class ArchiveRecord:
 
 def encode_record(name: bytes, ts: Nanos, seq: Seq, header_size: int, body: bytes) -> bytes:
     """Encode one record. ``body`` holds ``header_size`` bytes of headers, followed by the data."""
+    return encode_record_head(name, ts, seq, header_size, len(body)) + body
+
+
+def encode_record_head(name: bytes, ts: Nanos, seq: Seq, header_size: int, body_size: int) -> bytes:
+    """Encode the part of a record that precedes its body."""
     numbers = (
         encode_varint(len(name)),
         encode_varint(zigzag_encode(ts)),
         encode_varint(seq),
         encode_varint(header_size),
-        encode_varint(len(body) - header_size),
+        encode_varint(body_size - header_size),
     )
-    return b"%b%b%b%b%b%b%b" % (*numbers, name, body)
+    return b"%b%b%b%b%b%b" % (*numbers, name)
 
 
 @final

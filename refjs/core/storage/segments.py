@@ -520,10 +520,10 @@ class Segments:
             self._gathered, self._written, self.former = [self._encode_header(0, b"")], 0, 0
             return
         content = b"" if self.names.serial_for_number(self.number) == 1 else self._encode_checkpoint(checkpoint)
-        before = b"".join([*self._gathered, content, _SIZE.pack(len(content)) if content else b""])
-        self._gathered, self._locations = [], []
-        self.disk.append(self._file, self._encode_header(len(before), content) + before)
-        self.size = self._written = HEADER_SIZE + len(before)
+        parts = [*self._gathered, content, _SIZE.pack(len(content)) if content else b""]
+        size, self._gathered, self._locations = sum([len(part) for part in parts]), [], []
+        self.disk.append(self._file, b"".join([self._encode_header(size, content), *parts]))
+        self.size = self._written = HEADER_SIZE + size
 
     def split(self) -> None:
         """Continue in a new file without a checkpoint. Use this only beside a log (see ``start_segment``)."""

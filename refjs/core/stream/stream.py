@@ -64,6 +64,7 @@ LOST_MAX: Final = 10_000
 """The maximum number of lost sequences that a stream remembers, which keeps its info response small."""
 _EVERY_SUBJECT: Final = (b"", b">")
 _REASON: Final = b"Nats-Marker-Reason"
+_EXPECTS_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
 _ROLLUPS: Final = (b"", b"sub", b"all")
 
 
@@ -95,6 +96,8 @@ class Stream:
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """The messages that were removed since the last call of ``take_removed_messages``."""
+        self.found_last: tuple[StoredMessage | None] | None = None
+        """The last message of ``find_expected_pattern``, if the caller has searched for it ahead of ``publish``."""
         self.rollup: Steps[Removed] | None = None
         """The removals of the latest message's rollup, which the caller must run before it applies another entry."""
 
@@ -244,8 +247,16 @@ class Stream:
         chain = self.store.subjects.get(pattern)
         if chain is not None:
             return chain.newest_seq
-        message = last_matching_message(self.store, pattern)
+        message = last_matching_message(self.store, pattern) if self.found_last is None else self.found_last[0]
         return 0 if message is None else message.seq
+
+    def find_expected_pattern(self, entry: Publish) -> Subject:
+        """Return the subject whose last sequence ``entry`` expects, if finding it can take long, or else ``b""``."""
+        if not entry.header_size or entry.body.find(_EXPECTS_ON_SUBJECT, 0, entry.header_size) < 0:
+            return b""
+        wanted = _parse_publish_headers(entry)
+        pattern = b"" if wanted is None else wanted.expected_subject or entry.subject
+        return pattern if has_wildcards(pattern) else b""
 
     # -- applying -----------------------------------------------------------------------------------------------
 

@@ -33,7 +33,7 @@ from refjs.core.types.config import NOT_IN_NAME, StreamConfig
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import StreamState
-from refjs.core.types.steps import CHUNK, Steps, finish
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq
 
 _STATE: Final = b"state.json"
@@ -59,7 +59,9 @@ class BackupWriter:
         self._ended = False
         kept = [each for each in replica.consumers.values() if consumers and not each.config.direct]
         state.consumer_count = len(kept)
-        self._pending = deque([archive.MAGIC, _encode_text_record(_STATE, now, stream_state_json(state))])
+        self._pending = deque(
+            [archive.MAGIC, archive.encode_record(_STATE, now, 0, 0, stream_state_json(state).encode())]
+        )
         self.consumer_steps = self._encode_consumers(replica, kept, now)
         """The encoding of the consumers, which must be finished before the replica changes."""
         self._marked = False
@@ -75,9 +77,10 @@ class BackupWriter:
 
     def _encode_consumers(self, replica: Replica, consumers: list[Consumer], now: Nanos) -> Steps[None]:
         for each in consumers:
-            text = _encode_consumer_backup_json(replica, each)
-            self._pending.append(_encode_text_record(_CONSUMERS + each.name.encode(), now, text))
-            yield 2 + len(each.pending) // CHUNK
+            pieces = yield from _encode_consumer_backup_json(replica, each)
+            size = sum(map(len, pieces))
+            self._pending += [archive.encode_record_head(_CONSUMERS + each.name.encode(), now, 0, 0, size), *pieces]
+            yield 2
 
     def encode_next_chunk(self) -> bytes:
         """Return the next piece of the backup, or empty bytes after the last piece."""
@@ -118,19 +121,18 @@ class BackupWriter:
         return mark + b"".join(blocks)
 
 
-def _encode_text_record(name: bytes, now: Nanos, text: str) -> bytes:
-    return archive.encode_record(name, now, 0, 0, text.encode())
-
-
-def _encode_consumer_backup_json(replica: Replica, consumer: Consumer) -> str:
+def _encode_consumer_backup_json(replica: Replica, consumer: Consumer) -> Steps[list[bytes]]:
     backup = ConsumerBackup(consumer.config, consumer.delivered, consumer.ack_floor)
     for seq, pending in consumer.pending.items():
         message = replica.stream.store.get(seq)
         backup.pending.append((seq, pending.consumer_seq, consumer.created if message is None else message.ts))
-    backup.redelivered = {seq: count - 1 for seq, count in consumer.deliveries.items() if seq in consumer.pending}
+        if seq in consumer.deliveries:
+            backup.redelivered[seq] = consumer.deliveries[seq] - 1
+        yield 1
     for seq in consumer.exhausted:
         backup.redelivered[seq] = consumer.deliveries.get(seq, 1)
-    return consumer_backup_json(backup)
+        yield 1
+    return (yield from consumer_backup_json(backup))
 
 
 @final
