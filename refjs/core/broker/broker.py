@@ -160,7 +160,7 @@ class Broker:
         if options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone:
             self.engine.timers.set(self._sync_timer, now + options.sync_interval)
         self.engine.timers.end_turn(now)
-        self._has_started = True
+        self._has_started = self._is_first_turn = True
 
     def _build_engine_callbacks(self) -> Hooks:
         """Return the callbacks through which the engine calls the broker's other components.
@@ -394,9 +394,16 @@ class Broker:
             except UnreadableMessage as error:  # The remaining timers fire in the next turn, which is due at once.
                 self._handle_disk_error(error)
             self._run_pending_work()
-        if self._fsyncs.held_bytes > _HELD_BYTES_MAX:
+        if self._fsyncs.held_bytes > _HELD_BYTES_MAX or (self._is_first_turn and self._has_unsynced_recovery()):
             self._sync_and_release_messages()
             self._run_pending_work()
+
+    def _has_unsynced_recovery(self) -> bool:
+        """Return whether the recovered streams await an fsync, which their mirrors need before the first client."""
+        self._is_first_turn = False
+        if self.engine.cluster_view.is_standalone:
+            self._write_jetstream_changes()
+        return self._fsyncs.needed > self._fsyncs.synced
 
     def _run_pending_work(self) -> None:
         """Deliver the server's internal messages and run the scheduled workers until no work or no budget remains."""
