@@ -110,7 +110,9 @@ class Servers(ClusterNet):
         if len(groups) < min(len(self.nodes), len(self.hosts()[self.serving()].assignment.peers)):
             return False
         last = groups[self.serving()].raft.last_index
-        is_current = all(each.raft.state.applied == last and not each.touched for each in groups.values())
+        is_current = all(
+            each.raft.state.applied == last and not each.touched and not each.is_paused for each in groups.values()
+        )
         return (
             bool(self.leader()) and is_current and all(each.health is ReplicaHealth.WHOLE for each in groups.values())
         )
