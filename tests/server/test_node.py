@@ -228,7 +228,7 @@ def test_slow_consumer_is_closed_at_max_pending(tmp_path: Path) -> None:
     async def scenario(harness: Harness) -> None:
         healthy, slow = await harness.connect(), await harness.connect()
         slow[1].write(b"PUB flood 0\r\n\r\n")
-        await harness.broker.until(lambda: isinstance(harness.broker.events[-1], ConnectionClosed))
+        await harness.broker.until(lambda: ConnectionClosed in map(type, harness.broker.events))
         await harness.ping(*healthy)
         assert ConnectionClosed(ConnId(2), "Slow Consumer (Pending Bytes)") in harness.broker.events
         healthy[1].close()
@@ -244,7 +244,7 @@ def test_slow_consumer_is_closed_at_the_write_deadline(tmp_path: Path) -> None:
         harness.node.settings.limits = Limits(write_deadline=50 * MILLISECOND)
         _, writer = await harness.connect()
         writer.write(b"PUB splash 0\r\n\r\n")
-        await harness.broker.until(lambda: isinstance(harness.broker.events[-1], ConnectionClosed))
+        await harness.broker.until(lambda: ConnectionClosed in map(type, harness.broker.events))
         writer.close()
 
     assert "Slow Consumer (Write Deadline)" in play(tmp_path, scenario).log_path.read_text()
