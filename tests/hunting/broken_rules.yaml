@@ -38,8 +38,9 @@
 
 - name: rule 7
   module: refjs.core.stream.stream
-  sound: "message = last_matching_message(self.store, pattern)\n        return 0"
-  faulty: "message = self.store.get(self.store.last_seq)\n        return 0"
+  function: Stream._last_seq_of
+  sound: last_matching_message(self.store, pattern) if self.found_last is None else self.found_last[0]
+  faulty: self.store.get(self.store.last_seq)
 
 - name: rule 8
   module: refjs.core.stream.stream
