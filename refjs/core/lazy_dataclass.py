@@ -163,11 +163,8 @@ def _reduce_for_pickle(record: object) -> tuple[object, ...]:
 
 
 def _unpickle_record(cls: type[object], values: list[object]) -> object:
-    record = cls.__new__(cls)
-    for name, value in zip(cls.__annotations__, values, strict=True):
-        object.__setattr__(record, name, value)
-    return record
-
+    """Rebuild a record. A field that was added after the pickle was written gets its default."""
+    return cls(**dict(zip(cls.__annotations__, values, strict=False)))
 
 _FROZEN: Final = {
     "__setattr__": _refuse_frozen_setattr,

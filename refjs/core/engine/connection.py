@@ -120,10 +120,8 @@ class Connection(Client):
         """The connection's round-trip time, or 0 if it has not been measured yet."""
         self.active: Nanos = now
         """The time at which the connection last published, subscribed or received a message."""
-        self.in_msgs = 0
-        self.in_bytes = 0
-        self.out_msgs = 0
-        self.out_bytes = 0
+        self.in_msgs = self.in_bytes = 0
+        self.out_msgs = self.out_bytes = 0
         self.out_seen = 0
         """The number of messages that had been sent to the connection as of the last socket write."""
         self.flushed = 0

@@ -85,8 +85,6 @@ class RaftConfig:
     """
     window: int = 8
     """The maximum number of non-empty AppendEntries messages in flight to one follower."""
-    window_bytes: int = 4 << 20
-    """The maximum size of the entries in flight to one follower, not counting those that were batched."""
     snapshot_part: int = 64 * 1024
     """The size in bytes of each snapshot chunk."""
     snapshot_window: int = 4
@@ -99,6 +97,8 @@ class RaftConfig:
     retain_entries: int = 256
     """The number of log entries kept in memory after compaction, for followers that are slightly behind."""
     rules: RaftRules = field(default_factory=RaftRules)
+    window_bytes: int = 4 << 20
+    """The maximum size of the entries in flight to one follower, not counting those that were batched."""
 
     def __post_init__(self) -> None:
         assert 0 < self.election_min <= self.election_max

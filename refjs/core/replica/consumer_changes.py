@@ -20,7 +20,7 @@ from refjs.core.types.units import Seq, Subject
 
 
 class Replica(Protocol):
-    """The members of ``replica.Replica`` that a change to a consumer needs, which are described there."""
+    """The members of ``Replica`` that a change to a consumer needs, which are described there."""
 
     stream: Stream
     consumers: dict[str, Consumer]

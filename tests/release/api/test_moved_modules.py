@@ -26,6 +26,8 @@ _DELETED: Final = [
     "refjs.conform.hunting.known_bugs",
     "refjs.conform.reports.as_client_program",
     "refjs.conform.traces.recovery",
+    "refjs.jetstream.api.subject_counts",
+    "refjs.replica.incremental",
     "refjs.replica.lost_updates",
 ]
 """The internal modules that have been deleted. No release documented them as API or exported one of their names."""
