@@ -28,6 +28,7 @@ _SIZES: Final = {
     "refjs.core.stream.store": {"CACHED_MAX": 64, "CACHED_BYTES_MAX": 2 * BODY_SIZE},
     "refjs.core.stream.paging": {"_KEPT": 48, "_SPILLED_PER_STEP": 16},
     "refjs.core.stream.incremental_state": {"_FREED_AT_ONCE": 64},
+    "refjs.core.stream.compaction": {"_PAGE_COST": 1},
     "refjs.core.stream.encoded_ids": {"_BLOCK": 32},
     "refjs.core.types.steps": {"_RUN": 64, "_SAMPLED": 8},
     "refjs.core.storage.read_cache": {"_WINDOWS_MAX": 2, "_NEAR": 1024, "_AHEAD": 4096},

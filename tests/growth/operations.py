@@ -156,6 +156,11 @@ def _change_leader(state: State) -> None:
     state.run_until(lambda: state.net.leader("S") not in ("", "n1"))
 
 
+def _change_meta_leader(state: State) -> None:
+    state.net.heal()
+    state.net.crown(state.net.followers()[0])
+
+
 _NEW: Final = _create_consumer()
 _FAR: Final = "2100-01-01T00:00:00Z"
 OPERATIONS: Final = {
@@ -204,7 +209,7 @@ OPERATIONS: Final = {
     "mirror": Operation(_copy(mirror={"name": "S"}), needs_limits=True),
     "source": Operation(_copy(sources=[{"name": "S"}]), needs_limits=True),
     "step down": Operation(_change_leader, needs_cluster=True),
-    "meta step down": Operation(_chain(_request("META.LEADER.STEPDOWN"), _wait(SECOND)), needs_cluster=True),
+    "meta step down": Operation(_change_meta_leader, needs_cluster=True),
     "consumer create": Operation(_NEW),
     "consumer create, filter": Operation(_create_consumer(filter_subject="s.many.*")),
     "consumer create, filters": Operation(_create_consumer(filter_subjects=["s.many.*", "s.*.y"])),
