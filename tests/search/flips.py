@@ -30,6 +30,7 @@ from tests.search.stream_contents import Content, read_messages, read_unacked
 
 FLIPS: Final = 20
 """The number of restarts for each trace."""
+_REPAIR_TIME: Final = 40 * SECOND
 
 
 class _Stream(NamedTuple):
@@ -40,6 +41,8 @@ class _Stream(NamedTuple):
     unacked: dict[str, set[Seq]]
     reported: set[Seq]
     """The sequences in ``state.lost``, once a client has asked for every message."""
+    later: dict[Seq, Content]
+    """The messages after a mirror or a source has had the time to fetch a damaged copy again (STR-SRC-016)."""
 
 
 class _Start(NamedTuple):
@@ -50,22 +53,30 @@ class _Start(NamedTuple):
 def _restart_server(disk: MemoryDisk, now: Nanos) -> _Start:
     """Read the streams before the first turn, in which mirrors and timers continue their work."""
     broker = new_broker(now=now, disk=disk)
-    streams = {host.assignment.group: _read_stream(host) for host in list_stream_hosts(broker)}
-    effects = broker.step(DeadlineReached(), now)
+    hosts = {host.assignment.group: host for host in list_stream_hosts(broker)}
+    streams = {group: _read_stream(host) for group, host in hosts.items()}
+    effects = list(broker.step(DeadlineReached(), now))
+    copies = [group for group, each in streams.items() if each.config.mirror is not None or each.config.sources]
+    while copies and (due := broker.next_deadline()) is not None and due < now + _REPAIR_TIME:
+        effects += broker.step(DeadlineReached(), max(due, now))
+    for group in copies:
+        replica = hosts[group].replica
+        streams[group] = streams[group]._replace(reported=set(replica.stream.lost), later=read_messages(replica))
     return _Start(streams, "\n".join([each.text for each in effects if isinstance(each, LogLine)]))
-
 
 def _read_stream(host: StreamHost) -> _Stream:
     replica, consumers = host.replica, dict[str, bytes]()
     for name, consumer in replica.consumers.items():
-        write_consumer(writer := Writer(), consumer, 0)
+        count, consumer.num_pending = consumer.num_pending, 0  # A lost message changes the count.
+        write_consumer(writer := Writer(), consumer)
+        consumer.num_pending = count
         consumers[name] = writer.to_bytes()
     state = replica.stream.config, replica.stream.store.last_seq, read_messages(replica), consumers
     unacked = read_unacked(replica)
     for loss in [each.find_loss() for each in replica.stream.store.messages()]:
         if loss is not None:
             host.remove_unreadable_message(loss)
-    return _Stream(*state, unacked, set(replica.stream.lost))
+    return _Stream(*state, unacked, set(replica.stream.lost), state[2])
 
 
 def _list_violations(control: _Start, damaged: _Start) -> Iterator[str]:
@@ -77,6 +88,7 @@ def _list_violations(control: _Start, damaged: _Start) -> Iterator[str]:
         after = damaged.streams[group]
         lost = before.messages.keys() - after.messages.keys()
         count += len(lost)
+        restored = {seq for seq in lost - after.reported if after.later.get(seq) == before.later.get(seq)}
         unacked = [{name: seqs - lost for name, seqs in each.unacked.items()} for each in (before, after)]
         violations = {
             "the configuration has changed": before.config != after.config,
@@ -84,8 +96,8 @@ def _list_violations(control: _Start, damaged: _Start) -> Iterator[str]:
             "a message has returned": bool(after.messages.keys() - before.messages.keys()),
             "a message has changed": any(before.messages.get(seq, new) != new for seq, new in after.messages.items()),
             "a consumer has moved": unacked[0] != unacked[1] or (not lost and before.consumers != after.consumers),
-            "state.lost is wrong": after.reported != lost,
-            "a loss is not logged": bool(lost) and "lost" not in damaged.log,
+            "state.lost is wrong": after.reported != lost - restored,
+            "a loss is not logged": bool(lost - restored) and "lost" not in damaged.log,
         }
         yield from [what for what, is_broken in violations.items() if is_broken]
     if count > 1:

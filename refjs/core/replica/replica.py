@@ -760,4 +760,5 @@ class Replica:
         assert all(seq in store for seq in consumer.unconfirmed)
         assert consumer.name in self.strayed or not finish(self._has_unacked_outside_filters(consumer))
         expected = len(consumer.first) + finish(count_matching(store, consumer.filters, consumer.next_seq))
-        assert consumer.num_pending == expected, (consumer.num_pending, expected)
+        num_pending = consumer.num_pending
+        assert num_pending == expected, (num_pending, expected)

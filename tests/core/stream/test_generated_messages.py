@@ -9,6 +9,7 @@ from refjs.core.stream.schedules import ONCE
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND
 from refjs.core.wire.headers import build, get
 
@@ -27,6 +28,7 @@ def test_schedule_is_kept_until_its_last_firing(following: bytes, *, wanted: boo
     stream = Stream(StreamConfig("S", subjects=["s", "t"], allow_msg_schedules=True), 0, DEFAULT)
     schedule = offer(b"s", SECOND, (b"Nats-Schedule", b"@every 5s"), (b"Nats-Schedule-Target", b"t"))
     assert isinstance(stream.publish(schedule, wanted=True), Stored)
+    finish(stream.roll_up())
     outcome = stream.fire(Fire(1, following, 6 * SECOND), wanted=wanted)
     if wanted:
         assert isinstance(outcome, Stored)
