@@ -166,6 +166,7 @@ def _unpickle_record(cls: type[object], values: list[object]) -> object:
     """Rebuild a record. A field that was added after the pickle was written gets its default."""
     return cls(**dict(zip(cls.__annotations__, values, strict=False)))
 
+
 _FROZEN: Final = {
     "__setattr__": _refuse_frozen_setattr,
     "__delattr__": _refuse_frozen_delattr,

@@ -419,6 +419,7 @@ class Broker:
                 if engine.turn.is_spent:
                     engine.awake = awake[at:] + engine.awake
                     engine.timers.request_next_turn()
+                    engine.backlog.end_worker_round()
                     return
                 engine.turn.spend(1)
                 worker.awake = False
@@ -454,7 +455,8 @@ class Broker:
             effects += self.engine.checks
             self.engine.checks = []
         if self.engine.backlog.is_used:
-            self.engine.backlog.renew_budget_at_turn_end(self.engine.now, awaits_fsync=self._fsyncs.has_held())
+            is_interrupted = self._fsyncs.has_held() or len(self.engine.awake) > 0
+            self.engine.backlog.renew_budget_at_turn_end(self.engine.now, is_interrupted=is_interrupted)
         if self.engine.turn.is_used:
             self.engine.turn.renew()
         if self.engine.timers.next_turn:

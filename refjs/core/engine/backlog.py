@@ -123,13 +123,13 @@ class Backlog:
             return True
         return False
 
-    def renew_budget_at_turn_end(self, now: Nanos, *, awaits_fsync: bool = False) -> None:
-        """Schedule the work that is waiting, and renew the budget unless an fsync has only interrupted the chains."""
+    def renew_budget_at_turn_end(self, now: Nanos, *, is_interrupted: bool = False) -> None:
+        """Schedule the waiting work, and renew the budget unless an fsync or a full turn has interrupted the chains."""
         is_waiting = self._is_postponed or bool(self._queue)
         if is_waiting and self._turn_ended.deadline is None and self._pause_ended.deadline is None:
             self._busy_since = now
             self._timers.set(self._turn_ended, now + 1)
-        if not awaits_fsync:
+        if not is_interrupted:
             self._renew_budget()
 
     def _renew_budget(self) -> None:
