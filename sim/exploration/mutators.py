@@ -54,6 +54,8 @@ SHARES: Final = {
     "workloads": 6,
     "deliveries": 1,
     "deliveries_standalone": 1,
+    "long_operations": 1,
+    "long_operations_standalone": 1,
 }
 """The scenarios to fuzz, each with a weight that determines how often it is chosen.
 

@@ -28,9 +28,9 @@ FAULTS: Final = {each.__name__: each for each in (forget_delivery_counts, crash_
 def plant(fault: Callable[[StreamHost], None]) -> None:
     start_serving = StreamHost._start_serving
 
-    def start_serving_with_fault(host: StreamHost) -> None:
+    def start_serving_with_fault(host: StreamHost, *, may_pause: bool = False) -> None:
         fault(host)
-        start_serving(host)
+        start_serving(host, may_pause=may_pause)
 
     setattr(StreamHost, start_serving.__name__, start_serving_with_fault)
 

@@ -64,6 +64,7 @@ def _restart_server(disk: MemoryDisk, now: Nanos) -> _Start:
         streams[group] = streams[group]._replace(reported=set(replica.stream.lost), later=read_messages(replica))
     return _Start(streams, "\n".join([each.text for each in effects if isinstance(each, LogLine)]))
 
+
 def _read_stream(host: StreamHost) -> _Stream:
     replica, consumers = host.replica, dict[str, bytes]()
     for name, consumer in replica.consumers.items():
