@@ -408,7 +408,8 @@ class _Machine(Machine[NodeEvent]):
         assert node.broker.jetstream is not None
         for streams in node.broker.jetstream.streams.values():
             for name, host in streams.hosts.items():
-                capture.hold(self._server.name, name, len(host.replica.stream.store))
+                store = host.replica.stream.store
+                capture.hold(self._server.name, name, len(store), store.last_seq)
 
 
 def _encode_and_decode(messages: list[PeerMessage]) -> list[PeerMessage]:

@@ -49,6 +49,8 @@ class MessageCount:
     server: str
     stream: str
     messages: int
+    last_seq: int
+    """It shows a stored message even if another one was removed in the same turn."""
 
 
 @final
@@ -63,7 +65,7 @@ class Capture:
         self.holdings: list[MessageCount] = []
         self._world = world
         self._latest: dict[tuple[str, str], tuple[int, int, int]] = {}
-        self._held: dict[tuple[str, str], int] = {}
+        self._held: dict[tuple[str, str], tuple[int, int]] = {}
 
     def follow(self, source: str, target: str, frame: Frame, deliver: Callable[[], None]) -> Callable[[], None]:
         """Record a sent message. Return a callback that records its arrival and then calls ``deliver``."""
@@ -83,8 +85,8 @@ class Capture:
             self._latest[server, group] = position
             self.positions.append(LogPosition(self._world.now, server, group, *position))
 
-    def hold(self, server: str, stream: str, messages: int) -> None:
-        """Record how many messages a server holds for a stream, if the count has changed."""
-        if self._held.get((server, stream)) != messages:
-            self._held[server, stream] = messages
-            self.holdings.append(MessageCount(self._world.now, server, stream, messages))
+    def hold(self, server: str, stream: str, messages: int, last_seq: int) -> None:
+        """Record how many messages a server holds for a stream, if the count or the last sequence has changed."""
+        if self._held.get((server, stream)) != (messages, last_seq):
+            self._held[server, stream] = messages, last_seq
+            self.holdings.append(MessageCount(self._world.now, server, stream, messages, last_seq))
