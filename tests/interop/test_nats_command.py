@@ -107,7 +107,8 @@ _REQUESTS: Final = (
 
 @pytest.fixture(scope="module", name="pair")
 def _pair() -> Iterator[tuple[ServerProcess, ServerProcess]]:
-    with RealServer(config=_CONFIG) as real, RefjsServer(config=_CONFIG) as ours:
+    durable = _CONFIG + "jetstream { sync_interval: always }\n"  # This is the default of refjs.
+    with RealServer(config=durable) as real, RefjsServer(config=_CONFIG) as ours:
         yield real, ours
 
 
