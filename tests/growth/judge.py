@@ -44,6 +44,9 @@ _TABLE_ENTRY: Final = 100
 """The bytes per item with which a hash table is enlarged, or a checkpoint is joined and checksummed."""
 _COPIES: Final = 6
 """How often a message for a client is copied while it is encoded and framed."""
+_AFTERMATH: Final = 20 * MILLISECOND
+"""The time after an operation in which the followers and the chores that it has left must be quick too."""
+_LONGEST: Final = "the longest turn grew"
 
 
 @dataclass(frozen=True)
@@ -77,20 +80,34 @@ def judge_cases(setup: Setup, operations: Sequence[str], size: int = SIZE) -> It
         # Each operation runs in a forked process, which gives it a copy of the state.
         with multiprocessing.get_context("fork").Pool(1, maxtasksperchild=1) as pool:
             for name in operations:
-                yield Case(setup, name), pool.apply(_judge_operation, (name,))
+                findings, turn = pool.apply(_judge_operation, (name,))
+                if findings and findings[0].startswith(_LONGEST):
+                    findings[0] += f", most in {pool.apply(_profile_turn, (name, turn))}"
+                yield Case(setup, name), findings
     _states.clear()
 
 
 _states: Final[list[State]] = []
 
 
-def _judge_operation(name: str) -> list[str]:
+def _judge_operation(name: str) -> tuple[list[str], int]:
+    """Return the findings, and the number of the larger state's longest turn."""
     try:
         small, large = (_measure_operation(state, name) for state in _states)
     except AssertionError as error:
-        return [f"the operation failed: {error}"]
+        return [f"the operation failed: {error}"], 0
     is_small = OPERATIONS[name].is_small and _states[0].setup.direction != "tail"  # It waits for the whole tail.
-    return compare_costs(small, large, _states[1].size, is_small=is_small)
+    return compare_costs(small, large, _states[1].size, is_small=is_small), large.longest_turn
+
+
+def _profile_turn(name: str, turn: int) -> str:
+    """Play an operation on the larger state again, and return the functions that run the most lines in one turn."""
+    state, operation = _states[1], OPERATIONS[name]
+    state.net.profiled_turn = turn
+    operation.prepare(state)
+    operation.act(state)
+    state.net.run(_AFTERMATH)
+    return ", ".join(function for function, _ in state.net.profile.most_common(3))
 
 
 def _measure_operation(state: State, name: str) -> Cost:
@@ -99,7 +116,7 @@ def _measure_operation(state: State, name: str) -> Cost:
     with state.net.measure() as cost:
         operation.act(state)
         total = cost.total
-        state.net.run(20 * MILLISECOND)  # The followers and the chores that the operation has left must be quick too.
+        state.net.run(_AFTERMATH)
     cost.total = total
     return cost
 
@@ -108,7 +125,7 @@ def compare_costs(small: Cost, large: Cost, size: int, *, is_small: bool) -> lis
     """Describe each cost that has grown more than it may. ``size`` is that of the larger state."""
     slack, findings = size, []
     if large.longest > _NOISE * small.longest + slack:
-        findings.append(f"the longest turn grew from {small.longest} to {large.longest} lines, most in {large.place}")
+        findings.append(f"{_LONGEST} from {small.longest} to {large.longest} lines")
     if large.memory > _NOISE * small.memory + _TABLE_ENTRY * size + _COPIES * large.largest_message:
         findings.append(f"the memory of a turn grew from {small.memory} to {large.memory} bytes")
     if large.total > _NOISE * (1 if is_small else FACTOR) * small.total + slack:

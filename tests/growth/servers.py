@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import sys
 import tracemalloc
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final
@@ -34,8 +36,8 @@ class Cost:
     """The most bytes that one turn had allocated at once."""
     largest_message: int = 0
     """The size of the largest message for a client. A message cannot be sent in parts."""
-    place: str = ""
-    """The function that ran the most lines in the longest turn."""
+    longest_turn: int = 0
+    """The number of the longest turn since the servers were started."""
 
 
 class _Standalone:
@@ -54,7 +56,13 @@ class Servers(ClusterNet):
     def __init__(self, count: int, limits: TurnLimits, compact_entries: int) -> None:
         self._cost: Cost | None = None
         self._limits = limits
-        self._lines: dict[Any, int] = {}
+        # A cache without room counts the calls of a function that does nothing. Both are written in C, which makes the
+        # judge several times faster than a counter in Python does.
+        self._counter = lru_cache(maxsize=0)(().__init__)  # type: ignore[misc]
+        self._turns = 0
+        self.profiled_turn = 0
+        self.profile: Counter[str] = Counter()
+        """The lines that each function has run in the turn with the number ``profiled_turn``."""
         super().__init__(count, turn=limits, compact_entries=compact_entries, retain_entries=compact_entries // 8)
 
     def _create_node(self, name: str) -> Any:  # noqa: ANN401 - a node or a broker
@@ -74,36 +82,40 @@ class Servers(ClusterNet):
             self._cost = None
 
     def step(self, name: str, event: NodeEvent) -> None:
-        if self._cost is None:
+        self._turns += 1
+        if self._cost is not None:
+            effects = self._measure_turn(self._cost, name, event)
+        elif self._turns == self.profiled_turn:
+            effects = self._trace_turn(name, event, self._add_line_to_profile)
+        else:
             super().step(name, event)
             return
-        for effect in self._measure_turn(self._cost, name, event):
+        for effect in effects:
             self._perform_effect(name, effect)
 
     def _measure_turn(self, cost: Cost, name: str, event: NodeEvent) -> list[NodeEffect]:
-        self._lines, outer = {}, sys.gettrace()
+        self._counter.cache_clear()
         tracemalloc.reset_peak()
         before = tracemalloc.get_traced_memory()[0]
-        sys.settrace(self._trace_call)
-        try:
-            effects = self.nodes[name].step(event, self.now)
-        finally:
-            sys.settrace(outer)
+        effects = self._trace_turn(name, event, self._counter)
         cost.memory = max(cost.memory, tracemalloc.get_traced_memory()[1] - before)
-        work = sum(self._lines.values())
+        work = self._counter.cache_info().misses
         cost.total += work
         if work > cost.longest:
-            code = max(self._lines, key=self._lines.__getitem__)
-            cost.longest, cost.place = work, f"{Path(code.co_filename).stem}.{code.co_qualname}"
+            cost.longest, cost.longest_turn = work, self._turns
         for effect in effects:
             if isinstance(effect, Send):
                 cost.largest_message = max(cost.largest_message, *map(len, effect.data.split(b"\r\n")))
         return effects
 
-    def _trace_call(self, frame: FrameType, _event: str, _argument: object) -> Any:  # noqa: ANN401 - a trace function
-        return self._count_line if frame.f_code.co_filename.startswith(_CORE) else None
+    def _trace_turn(self, name: str, event: NodeEvent, on_line: Callable[..., Any]) -> list[NodeEffect]:
+        """Run a turn, and call ``on_line`` for each line of the core and for each return from one of its functions."""
+        outer = sys.gettrace()
+        sys.settrace(lambda frame, _event, _argument: on_line if _CORE in frame.f_code.co_filename else None)
+        try:
+            return self.nodes[name].step(event, self.now)
+        finally:
+            sys.settrace(outer)
 
-    def _count_line(self, frame: FrameType, event: str, _argument: object) -> Any:  # noqa: ANN401 - a trace function
-        if event == "line":
-            self._lines[frame.f_code] = self._lines.get(frame.f_code, 0) + 1
-        return self._count_line
+    def _add_line_to_profile(self, frame: FrameType, _event: str, _argument: object) -> None:
+        self.profile[f"{Path(frame.f_code.co_filename).stem}.{frame.f_code.co_qualname}"] += 1
