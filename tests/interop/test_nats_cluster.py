@@ -55,19 +55,22 @@ _LINES: Final = (
 )
 
 
-@pytest.fixture(scope="module", name="pair")
-def _pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    home = tmp_path_factory.mktemp("home")
+@pytest.fixture(name="pair")
+def _pair(tmp_path: Path) -> Iterator[Pair]:
+    """Start both clusters for each test, because the commands change them for good."""
     with ClusterProcesses(RealServer, config=_CONFIG) as real, ClusterProcesses(RefjsServer, config=_CONFIG) as ours:
         for cluster in (real, ours):
-            _until(cluster, "server check meta --expect=3 --lag-critical=100 --seen-critical=10s", home)
+            _until(cluster, "server check meta --expect=3 --lag-critical=100 --seen-critical=10s", tmp_path)
+            # nats-server places a stream only after every server has reported its storage.
+            _until(cluster, "stream add PROBE --subjects=probe --replicas=3 --defaults", tmp_path, user="ann")
+            _until(cluster, "stream rm PROBE --force", tmp_path, user="ann")
         yield real, ours
 
 
-def _until(cluster: ClusterProcesses, line: str, home: Path) -> None:
+def _until(cluster: ClusterProcesses, line: str, home: Path, user: str = "admin") -> None:
     """Repeat a command until it succeeds, because a cluster needs time to elect its leader."""
     for _ in range(100):
-        if ask(cluster.servers["n1"], "admin", line, home)[0] == 0:
+        if ask(cluster.servers["n1"], user, line, home)[0] == 0:
             return
         time.sleep(0.2)
     raise AssertionError(f"{line}: never")
