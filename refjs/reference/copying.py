@@ -31,6 +31,11 @@ class Copier:
         self.last_copied = 0
         """The origin's sequence of the last copied message, after which copying resumes (STR-SRC-007)."""
         self.copied_from: JetStream | None = None
+        self.copied_until = 0
+        """The origin's timestamp of the last copied message."""
+        self.offset = 0
+        """How far a mirror's sequences are ahead of those of a recreated origin (STR-SRC-015)."""
+        self.last_skipped = 0
 
     def update_source(self, source: Source) -> None:
         """Apply an update of the start options. A durable consumer keeps its earlier start position (CON-SRC-005)."""
@@ -57,8 +62,14 @@ class Copier:
             origin.readers.append(self.consumer)
         origin.idle_readers.pop(self.consumer, None)
         _apply_origin_consumer_limits(self.consumer, origin)
-        if self.is_mirror:  # STR-MIR-014
-            self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
+        self._skip_unused_sequences()
+
+    def _skip_unused_sequences(self) -> None:
+        """Let a mirror that starts copying skip the sequences that it will not receive (STR-MIR-014)."""
+        stream = self.destination.stream
+        if self.is_mirror and self.consumer and self.consumer.delivered.stream_seq + self.offset > stream.last_seq:
+            self.last_skipped = self.consumer.delivered.stream_seq + self.offset
+            stream.skip_to(self.last_skipped)
 
     def recover_after_restart(self) -> None:
         """Continue after a restart, in which a consumer that is not durable is lost.
@@ -73,8 +84,7 @@ class Copier:
             if self.origin and self.consumer and self.consumer.config.inactive_threshold > 0:
                 self.origin.start_reader_timer(self.consumer)
             self.origin = self.consumer = None
-        if self.is_mirror and self.consumer:  # The mirror starts copying again (STR-MIR-014).
-            self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
+        self._skip_unused_sequences()
 
     def _build_origin_consumer_config(self, origin: JetStream) -> ConsumerConfig:
         """Return the settings of the consumer on the origin.
@@ -88,11 +98,16 @@ class Copier:
         if self.last_copied and self.copied_from is not origin and not self.is_mirror:
             return config  # The origin was deleted and created again, so a source starts over (STR-SRC-008).
         if self.last_copied or source.opt_start_seq:  # The start options apply only at first (STR-SRC-012).
-            start = self.last_copied + 1 if self.last_copied else source.opt_start_seq
+            start = self._find_first_uncopied_seq(origin) if self.last_copied else source.opt_start_seq
             return replace(config, deliver_policy="by_start_sequence", opt_start_seq=start)
         if source.opt_start_time is not None:
             return replace(config, deliver_policy="by_start_time", opt_start_time=source.opt_start_time)
         return config
+
+    def _find_first_uncopied_seq(self, origin: JetStream) -> int:
+        """Return where copying resumes. A recreated origin has later messages at earlier sequences (STR-SRC-015)."""
+        later = [each.seq for each in origin.stream.messages if each.timestamp > self.copied_until]
+        return min(self.last_copied + 1, origin.stream.last_seq + 1, *later)
 
     def copy_backlog(self) -> bool:
         """Copy as many messages as possible before any of them is delivered, and return whether there were some."""
@@ -110,7 +125,8 @@ class Copier:
         original = undelivered[0]
         if not (copy := self._convert_message(original, self.origin)) or not self._store_copy(copy):
             return False
-        self.last_copied, self.copied_from = original.seq, self.origin
+        self.last_copied, self.copied_from, self.copied_until = original.seq, self.origin, original.timestamp
+        self.offset = copy.seq - original.seq if self.is_mirror else 0
         self.consumer.deliver(original.seq, self.origin.now)
         retention.after_ack(self.origin.stream, self.origin.consumers(), [original.seq])
         self.origin.propagate()
@@ -123,7 +139,9 @@ class Copier:
         subject = stream.config.transform(next(filter(None, renamed), original.subject))
         copy = replace(original.without_headers("Nats-Expected-*", "Nats-Batch-*"), subject=subject)  # STR-BAT-013
         if self.is_mirror:  # STR-MIR-004
-            return copy
+            seq = original.seq + self.offset
+            is_reused = original.seq <= self.last_copied or seq <= self.last_skipped  # STR-SRC-015
+            return replace(copy, seq=stream.last_seq + 1 if is_reused else seq)
         name, _, selection = self.source.describe().partition(" ")  # STR-SRC-003, STR-SRC-004
         header = f"{name} {original.seq} {selection} {original.subject} {origin.identity}"
         copy = copy.without_headers("Nats-Stream-Source").with_headers(("Nats-Stream-Source", header))

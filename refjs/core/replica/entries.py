@@ -30,7 +30,16 @@ from refjs.core.stream.entries import (
 )
 from refjs.core.stream.snapshot import read_message, write_message
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_7, RULES_8, RULES_9, RULES_10, RulesLevel, kind_for_rules
+from refjs.core.types.rules_level import (
+    ORIGINAL_RULES,
+    RULES_7,
+    RULES_8,
+    RULES_9,
+    RULES_10,
+    RULES_11,
+    RulesLevel,
+    kind_for_rules,
+)
 from refjs.core.types.units import Nanos, Seq
 
 
@@ -203,7 +212,6 @@ _FOR_CONSUMER: Final = 4
 _ADOPT: Final = 5
 _RESTORE_PART: Final = 7
 _COPIED: Final = 8
-_PASS_OVER: Final = 9
 _PUBLISHES: Final = 10
 _RELEASE_FOR_CONSUMER: Final = 11
 _REMOVE_UNNEEDED: Final = 12
@@ -213,6 +221,7 @@ _COPIED_ENDING: Final = 17
 _MIRRORED_ENDING_WITH_ID: Final = 18
 _BEGIN_REMOVAL: Final = 20
 _ADOPT_KINDS: Final = {_ADOPT: ORIGINAL_RULES, 16: RULES_9, 19: RULES_10}
+_PASS_OVER_KINDS: Final = {9: ORIGINAL_RULES, 21: RULES_11}
 _BATCH_KINDS: Final = {6: ORIGINAL_RULES, 14: RULES_7}
 
 
@@ -293,7 +302,7 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             writer.u64(_choose_copied_entry_type_tag(entry))
             write_copied_entry(writer, entry)
         case PassOver():
-            writer.u64(_PASS_OVER)
+            writer.u64(kind_for_rules(_PASS_OVER_KINDS, entry.rules))
             writer.u64(entry.seq)
         case _:
             assert_never(entry)
@@ -362,8 +371,8 @@ def _read_entry(reader: Reader) -> GroupEntry:
         copied.rules = RULES_8 if kind in (_MIRRORED_WITH_ID, _MIRRORED_ENDING_WITH_ID) else ORIGINAL_RULES
         copied.message.rules = RULES_10 if kind in (_COPIED_ENDING, _MIRRORED_ENDING_WITH_ID) else ORIGINAL_RULES
         return copied
-    if kind == _PASS_OVER:
-        return PassOver(reader.u64())
+    if kind in _PASS_OVER_KINDS:
+        return PassOver(reader.u64(), _PASS_OVER_KINDS[kind])
     raise CorruptData(f"unknown kind of group entry: {kind}")
 
 

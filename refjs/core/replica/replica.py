@@ -82,7 +82,7 @@ from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
-from refjs.core.types.rules_level import RULES_7, RULES_8
+from refjs.core.types.rules_level import RULES_7, RULES_8, RULES_11
 from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
@@ -215,6 +215,8 @@ class Replica:
             case PassOver():
                 if entry.seq > self.stream.store.last_seq:
                     self.stream.store.pass_over(entry.seq + 1)
+                    if entry.rules >= RULES_11:
+                        self.positions.record_passed(entry.seq)
                 return Removed(0)
             case Adopt():
                 return (yield from self._adopt_config_if_newer(entry))

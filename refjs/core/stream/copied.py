@@ -22,6 +22,8 @@ MIRROR: Final = ""
 
 A stream with sources uses one key per source, built by ``origins.source_key``.
 """
+_PASSED: Final = "."
+"""The key under which a mirror records the last sequence that it has passed over. No stream name contains a dot."""
 _TIMED: Final = " "
 """The prefix of an encoded key whose position has the fields of format 11. No stream name contains a space."""
 
@@ -55,12 +57,16 @@ class Copied:
 
 @final
 class PassOver:
-    """A log entry that makes a mirror skip the sequences up to ``seq``, which hold no message in the origin stream."""
+    """A log entry that makes a mirror skip the sequences up to ``seq``, which hold no message in the origin stream.
 
-    __slots__ = ("seq",)
+    From ``RULES_11``, the mirror remembers ``seq``, so that it notices if the origin uses these sequences again.
+    """
 
-    def __init__(self, seq: Seq) -> None:
+    __slots__ = ("rules", "seq")
+
+    def __init__(self, seq: Seq, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.seq = seq
+        self.rules = rules
 
 
 @final
@@ -116,6 +122,15 @@ class Positions:
     def record_last_copied(self, entry: Copied) -> None:
         """Record that the message in ``entry`` is the last message copied from its origin stream."""
         self._known[entry.key] = Position(entry.seq, entry.identity, entry.origin_time, entry.offset)
+
+    def record_passed(self, seq: Seq) -> None:
+        """Record that a mirror has skipped the sequences up to ``seq``, because its origin had no message for it."""
+        self._known[_PASSED] = Position(seq, b"")
+
+    def was_passed(self, seq: Seq) -> bool:
+        """Return whether the origin of a mirror had already used ``seq`` when the mirror last skipped sequences."""
+        passed = self._known.get(_PASSED)
+        return passed is not None and seq <= passed.seq
 
     def rebuild_from_headers(self, messages: list[StoredMessage]) -> None:
         """Rebuild the last copied sequence of each source from ``Nats-Stream-Source`` headers (STR-SRC-007).

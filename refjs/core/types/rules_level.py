@@ -35,7 +35,8 @@ RULES_11: Final = 11
 """A delivery that no ack wait would repeat awaits a confirmation (CON-DLV-011).
 
 An ack under the policy ``all`` keeps the ack floor below every unacknowledged delivery (CON-ACK-004).
-A copied message has its origin's time, so that a reused sequence can be recognised (STR-SRC-015).
+A copied message has its origin's time, and a mirror remembers the sequences that it skips. Both serve to recognise a
+reused sequence (STR-SRC-015).
 """
 
 REQUIRED_RULES: Final = RULES_10

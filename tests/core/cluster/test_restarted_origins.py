@@ -95,3 +95,38 @@ def test_origin_that_restarts_with_its_messages_repeats_nothing() -> None:
     expected += publish(client, b"new", 2)
     net.run(15 * SECOND)
     assert [read_payloads(client, name) for name in COPIES] == [expected] * 2
+
+
+def recreate_origin(client: Client) -> None:
+    client.api("STREAM.DELETE.O")
+    client.api("STREAM.CREATE.O", {"name": "O"})
+
+
+@pytest.mark.req("STR-SRC-008")
+@pytest.mark.parametrize("count", [2, 5], ids=["fewer messages", "more messages"])
+def test_copies_get_every_message_of_a_recreated_origin(count: int) -> None:
+    """The new origin uses the sequences that the mirror already has."""
+    net, _, client = start_copying()
+    expected = publish(client, b"old", 3)
+    net.run(SECOND)
+    recreate_origin(client)
+    expected += publish(client, b"new", count)
+    net.run(12 * SECOND)
+    assert [read_payloads(client, name) for name in COPIES] == [expected] * 2
+
+
+@pytest.mark.req("STR-SRC-008", "STR-MIR-014")
+def test_mirror_that_has_only_skipped_sequences_gets_every_message_of_a_recreated_origin() -> None:
+    """The mirror has copied nothing, but its last sequence is that of the purged origin. Its leader changes too."""
+    net, _, client = start_copying()
+    publish(client, b"old", 3)
+    client.api("STREAM.PURGE.O")
+    client.api("STREAM.CREATE.LATE", {"name": "LATE", "num_replicas": 3, "mirror": {"name": "O"}})
+    net.run(2 * SECOND)
+    recreate_origin(client)
+    publish(client, b"new", 2)
+    client.api("STREAM.LEADER.STEPDOWN.LATE")
+    net.run(3 * SECOND)
+    state = client.api("STREAM.INFO.LATE")["state"]
+    assert (state["messages"], state["first_seq"], state["last_seq"]) == (2, 4, 5)
+    net.check()

@@ -410,7 +410,7 @@ def mapped_copies(stage: Stage) -> None:
 
 
 def recreated_origins(stage: Stage) -> None:
-    """Delete and recreate origins. A source starts again, and a mirror waits for its next sequence."""
+    """Delete and recreate an origin. A source starts again. The caller examines the mirror ``M``, which differs."""
     stage.make("O", subjects=["o"])
     for _ in range(3):
         stage.publish("o", "old")
@@ -424,9 +424,8 @@ def recreated_origins(stage: Stage) -> None:
         stage.publish("o", "new")
     for _ in range(4):  # Each round waits for the ordinary timeout.
         stage.await_messages("S", 7, 7)
-    stage.await_messages("M", 4, 4)
     stage.seen = [each for each in stage.seen if "never had" not in str(each)]
-    stage.show("S", "M")
+    stage.show("S")
 
 
 SCENES: Final[list[Callable[[Stage], None]]] = [

@@ -59,9 +59,15 @@ def test_mirror_and_source_contents_match_nats_server(
 @pytest.mark.slow
 @pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.req("STR-SRC-008")
-def test_mirrors_and_sources_detect_a_recreated_origin(servers: Servers, both: list[Requester]) -> None:
-    """Both servers detect a recreated origin within half a minute."""
+def test_recreated_origin_is_copied_in_full_except_by_a_mirror_of_nats_server(
+    servers: Servers, both: list[Requester]
+) -> None:
+    """Both servers detect a recreated origin within half a minute. nats-server's mirror skips three new messages."""
     test_mirror_and_source_contents_match_nats_server(servers, both, recreated_origins)
+    for server, count in zip(both, (7, 4), strict=True):
+        stage = Stage(server)
+        stage.await_messages("M", count, count)
+        assert "never had" not in str(stage.seen)
 
 
 @pytest.mark.req("STR-API-020")

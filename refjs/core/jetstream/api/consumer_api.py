@@ -156,7 +156,7 @@ class ConsumerApi:
             config, stream.replica.stream.config, self._engine.rng.token(_EPHEMERAL_NAME).decode()
         )
         config.opt_start_seq = stream_identity.find_first_uncopied_seq(
-            request.block, stream.assignment, stream.replica.stream.store, config.opt_start_seq
+            request.block, stream.replica.stream.store, config.opt_start_seq
         )
         known = stream.replica.consumers.get(config.name)
         if known is not None:

@@ -44,7 +44,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo, StreamInfo
-from refjs.core.types.rules_level import RULES_8, RULES_11
+from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_8, RULES_11
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 
@@ -282,8 +282,7 @@ class SourceReader(Worker):
         if level == _LEVELS[0]:
             pairs.append((IDENTITY, last.identity))
         if self._origin_time > 0:
-            only = b" " + last.identity if self._waits_for_recreated_origin() else b""
-            pairs.append((COPIED_UNTIL, b"%d%b" % (self._origin_time, only)))
+            pairs.append((COPIED_UNTIL, b"%d" % self._origin_time))
         block = headers.build(b"", pairs) if pairs else b""
         if self.source.consumer is not None:
             self._send_api_request(f"CONSUMER.RESET.{self.source.name}.{self.source.consumer.name}", inbox, block, b"")
@@ -308,13 +307,6 @@ class SourceReader(Worker):
             return last.origin_time
         message = self._group.replica.stream.store.get(last.seq)
         return 0 if message is None else message.ts
-
-    def _waits_for_recreated_origin(self) -> bool:
-        """Return whether this is a mirror that keeps its position if a client creates the origin again (STR-SRC-008).
-
-        An external origin is different: a standalone server loses a memory stream in every restart.
-        """
-        return self.key == MIRROR and self.source.external is None
 
     def _copy_request(self, deliver: Subject) -> CopyRequest:
         request = CopyRequest(self.source.name, self._name, deliver.decode(), source_filter_subjects(self.source))
@@ -397,7 +389,7 @@ class SourceReader(Worker):
         may_skip, self._was_refused = self.key == MIRROR and not self._was_refused, False
         skipped = answer.stream_seq + self._offset
         if may_skip and self._group.replica.stream.store.last_seq < skipped <= LAST_COPIED:
-            self._group.propose(PassOver(skipped))
+            self._group.propose(PassOver(skipped, RULES_11 if self._detects_reused_seqs() else ORIGINAL_RULES))
         self._enter_phase_with_timeout(_Phase.MESSAGES, _SILENCE_MAX)
         early, self._early = self._early, []
         for message in early:
@@ -448,7 +440,7 @@ class SourceReader(Worker):
         """Convert a message from the origin to its stored form and propose it to the stream's log."""
         subject, header_size, body = copied.subject, copied.header_size, copied.body
         previous = self._seq + self._offset
-        if seq <= self._seq:
+        if seq <= self._seq or (self.key == MIRROR and self._group.replica.positions.was_passed(seq + self._offset)):
             self._continue_after_reused_seq(previous, seq)
         self._seq, self._origin_time = seq, ts if self._detects_reused_seqs() else 0
         if self.key == MIRROR:

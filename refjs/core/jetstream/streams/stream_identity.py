@@ -1,7 +1,8 @@
 """Stream identities, which let a mirror or source detect that its origin was deleted and recreated (CON-SRC-003).
 
 An origin that has lost messages keeps its identity, and can use their sequences again. A copy therefore also names the
-time of its last message, and the origin starts the copy's consumer at the first later one (STR-SRC-015).
+time of its last message, and the origin starts the copy's consumer at the first later one (STR-SRC-015). A mirror
+relies on that time alone, so it does not copy the messages of a restored origin twice.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from refjs.core.wire import headers
 
 _HEADER: Final = b"Nats-Stream-Identity"
 COPIED_UNTIL: Final = b"Refjs-Copied-Until"
-"""The header with that time. It may be followed by a space and the identity of the only stream that it concerns."""
+"""The header with that time."""
 
 
 def identity_of(assignment: AssignStream) -> bytes:
@@ -36,11 +37,10 @@ def identity_header_block(assignment: AssignStream) -> bytes:
     return headers.build(b"", [(_HEADER, identity_of(assignment))])
 
 
-def find_first_uncopied_seq(request: bytes, assignment: AssignStream, store: MessageStore, start: Seq) -> Seq:
+def find_first_uncopied_seq(request: bytes, store: MessageStore, start: Seq) -> Seq:
     """Return ``start``, at which a copy wants to continue, or an earlier sequence that the stream has used again."""
-    text, _, identity = ((headers.get(request, COPIED_UNTIL) if request else None) or b"").partition(b" ")
-    until = parse_u64(text)
-    if until is None or start <= 1 or identity not in (b"", identity_of(assignment)):
+    until = parse_u64((headers.get(request, COPIED_UNTIL) if request else None) or b"")
+    if until is None or start <= 1:
         return start
     last = store.get(start - 1)
     return start if last is not None and last.ts == until else min(start, first_seq_since_time(store, until + 1))
