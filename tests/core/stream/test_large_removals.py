@@ -148,12 +148,13 @@ def test_deleting_an_interest_consumer_releases_messages_incrementally(*, is_las
         other = {"durable_name": "D", "ack_policy": "all", "deliver_policy": "new", "filter_subject": "s.3"}
         ask(client, "CONSUMER.CREATE.S.D", {"stream_name": "S", "config": other})
         client.send(wire.pub(b"s.3", b"x") + wire.pub(b"s.4", b"x"))
-    server.finishes_work = False
+    other_client, server.finishes_work = connect(server), False
     client.send(wire.sub(b"later", b"2") + wire.pub(b"$JS.API.CONSUMER.DELETE.S.C", b"", b"later"))
     seen: list[object] = []
-    while not (answers := received(client)):
+    while not (answers := [each for each in received(client) if each.subject == b"later"]):
         seen.append(_count_between_steps(server))
-        assert server.run_next_turn()
+        assert ask(other_client, "STREAM.NAMES")["streams"] == ["S"]
+        server.run_next_turn()
     assert json.loads(answers[0].payload)["success"]
     assert (len(seen) > _MANY // _FEW) != is_last
     state = ask(client, "STREAM.INFO.S", {})["state"]
