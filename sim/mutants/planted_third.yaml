@@ -144,8 +144,8 @@
   story: A consumer assumes that ack deadlines are added in ascending order, which a restored checkpoint does not ensure.
   module: refjs.core.consumer.pending
   function: PendingSet.add
-  sound: self._time(pending)
-  faulty: pass
+  sound: (latest := self._pending[self._latest]).deadline <= pending.deadline
+  faulty: (latest := self._pending[self._latest]) is not None
 # A pull request reaches a replicated consumer that has delivered nothing, while an update of its filter is uncommitted.
 # The consumer never delivers the stored messages that match the new filter.
 - name: a skip that was planned under the old filter is applied

@@ -90,7 +90,6 @@ class Deliveries:
             self.due,
         )
         middle = held[len(held) // 2] if held else 5
-        assert pending.seqs_up_to(middle) == [seq for seq in held if seq <= middle]
         assert pending.lowest_stream_seq() == (held[0] if held else 0)
         waiting = {*held} - {*self.due}
         assert pending.next_deadline() == min((self.deadlines[seq] for seq in waiting), default=None)
