@@ -11,8 +11,4 @@
 docs/internals/README.md describes the layers. A package may import only from packages in lower layers.
 """
 
-from refjs.support.former_names import install_import_hook
-
 __version__ = "0.6.0"
-
-install_import_hook()

@@ -23,14 +23,12 @@ Every run is checked for violations and can be replayed from its seed.
 
 from typing import TYPE_CHECKING
 
-from sim import former_names
-
 if TYPE_CHECKING:
     from refjs.testing.durations import milliseconds
     from sim import actions, analysis, app, faults, gallery, histories, pictures
     from sim.app.timeline import timeline
     from sim.app_search import first_failure
-    from sim.checkers.catalogue import check_history, judge
+    from sim.checkers.catalogue import check_history
     from sim.clients.recorder import Servers, record
     from sim.cluster.jetstream_cluster import JetStreamCluster
     from sim.cluster.profiles import SAFE
@@ -39,7 +37,7 @@ if TYPE_CHECKING:
     from sim.real.runner import RealRun, run_real
     from sim.scenarios.custom import load_scenario
     from sim.scenarios.registry import SCENARIOS
-    from sim.scenarios.scenario import Run, Scenario, draw_plan, generate_plan, run
+    from sim.scenarios.scenario import Run, Scenario, generate_plan, run
     from sim.workbench import RefusedError, Workbench, seconds
     from sim.world.releases import Release
     from sim.world.setup import Setup
@@ -55,7 +53,7 @@ else:
             "refjs.testing.durations": ("milliseconds",),
             "sim.app.timeline": ("timeline",),
             "sim.app_search": ("first_failure",),
-            "sim.checkers.catalogue": ("check_history", "judge"),
+            "sim.checkers.catalogue": ("check_history",),
             "sim.clients.recorder": ("Servers", "record"),
             "sim.cluster.jetstream_cluster": ("JetStreamCluster",),
             "sim.cluster.profiles": ("SAFE",),
@@ -64,7 +62,7 @@ else:
             "sim.scenarios.custom": ("load_scenario",),
             "sim.real.runner": ("RealRun", "run_real"),
             "sim.scenarios.registry": ("SCENARIOS",),
-            "sim.scenarios.scenario": ("Run", "Scenario", "draw_plan", "generate_plan", "run"),
+            "sim.scenarios.scenario": ("Run", "Scenario", "generate_plan", "run"),
             "sim.workbench": ("RefusedError", "Workbench", "seconds"),
             "sim.world.releases": ("Release",),
             "sim.world.setup": ("Setup",),
@@ -91,13 +89,11 @@ __all__ = [
     "analysis",
     "app",
     "check_history",
-    "draw_plan",
     "faults",
     "first_failure",
     "gallery",
     "generate_plan",
     "histories",
-    "judge",
     "load_plan",
     "load_scenario",
     "milliseconds",
@@ -108,5 +104,3 @@ __all__ = [
     "seconds",
     "timeline",
 ]
-
-former_names.install_import_hook()

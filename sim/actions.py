@@ -26,7 +26,6 @@ from sim.plans.actions import (
     Work,
     appending,
     default_workload,
-    usual,
 )
 
 __all__ = [
@@ -55,5 +54,4 @@ __all__ = [
     "Work",
     "appending",
     "default_workload",
-    "usual",
 ]

@@ -13,12 +13,9 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
-from tests.support.manual import sections
-from tests.tools.documented import accepts
+from tests.support.manual import find_commands, is_accepted, sections
 from tests.tools.tidy import ROOT
 
-DOCS: Final = ROOT / "docs"
-PAGES: Final = ["../README.md", *sorted(page.relative_to(DOCS).as_posix() for page in DOCS.glob("*/*.md"))]
 SIMULATOR: Final = "study-failures/README.md"
 PLANS: Final = "study-failures/plans.md"
 
@@ -49,10 +46,9 @@ def check_transcript(transcript: str, folder: Path) -> None:
 
 def test_every_documented_command_parses() -> None:
     """Each ``refjs`` command in a code block uses only existing subcommands and options."""
-    text = "".join(block for page in PAGES for block in blocks(page, "(?:sh|console)")).replace("\\\n", " ")
-    commands = re.findall(r"(?m)^(?:\$ )?(refjs [^#>&\n]*)", text)
+    commands = find_commands(ROOT)
     assert commands
-    assert [command for command in commands if not accepts(command) and "--version" not in command] == []
+    assert [command for command in commands if not is_accepted(command)] == []
 
 
 def test_the_example_vector_passes(tmp_path: Path) -> None:

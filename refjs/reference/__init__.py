@@ -48,7 +48,6 @@ The package leaves out:
 - the nats-server defects that docs/spec marks as "Defect to avoid".
 """
 
-from refjs.reference import config, consumer_validation, stream_validation
 from refjs.reference.cluster import Cluster
 from refjs.reference.config import (
     MILLISECOND,
@@ -94,12 +93,3 @@ __all__ = [
     "StreamState",
     "Transform",
 ]
-
-# Version 0.3.0 had these functions in ``config``. That module cannot import them, because they depend on it.
-vars(config).update(
-    check_stream=stream_validation.check_stream,
-    check_stream_update=stream_validation.check_stream_update,
-    seal=stream_validation.with_sealed_settings,
-    check_consumer=consumer_validation.check_consumer,
-    check_consumer_update=consumer_validation.check_consumer_update,
-)

@@ -3,5 +3,5 @@
 - ``processes`` starts and supervises servers and workers.
 - ``terminal`` escapes text and shows progress, and ``input_files`` reads the files that users name.
 - ``driver`` runs one broker in virtual time, and ``frames`` converts its frames to text.
-- ``lazy_names`` re-exports names on demand, and ``former_names`` keeps moved modules importable.
+- ``lazy_names`` re-exports names on demand.
 """

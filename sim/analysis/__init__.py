@@ -2,7 +2,7 @@
 
 from sim.analysis.failover import failovers
 from sim.analysis.lanes import Role, groups, lanes
-from sim.analysis.outcomes import Became, PublishOutcome, fates, publish_outcomes
+from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import collect
 
-__all__ = ["Became", "PublishOutcome", "Role", "collect", "failovers", "fates", "groups", "lanes", "publish_outcomes"]
+__all__ = ["PublishOutcome", "Role", "collect", "failovers", "groups", "lanes", "publish_outcomes"]

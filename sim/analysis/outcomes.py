@@ -87,8 +87,3 @@ def _find_duplicated_values(nodes: list[Observed]) -> set[str]:
     return {
         value for node in nodes for value, times in Counter(value for _, value in node.messages).items() if times > 1
     }
-
-
-# Aliases for the names used up to version 0.2.0.
-Became = PublishOutcome
-fates = publish_outcomes

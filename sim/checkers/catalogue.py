@@ -137,7 +137,3 @@ def check_history(
     """Check a history against the named properties, using one pass per property."""
     evidence = collect(history, bounds, without_deleted=True)
     return CheckResult(tuple(PROPERTY_IDS[name](evidence) for name in properties))
-
-
-judge: Final = check_history
-"""An alias for ``check_history``, which had this name up to version 0.2.0."""

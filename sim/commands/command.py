@@ -25,7 +25,6 @@ from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.vocabulary import Options, keep_abbreviations, make_count_parser
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
-from sim.former_names import current_scenario_name
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
@@ -347,7 +346,7 @@ def _add_explore_command(commands: SubParsers) -> None:
     how = "the seed for generating plans (default: the current time); with --start, timing decides how they end"
     vocabulary.add_seed_option(search, how)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
-    search.add_argument("--scenario", action="append", type=current_scenario_name, metavar="NAME", help=which)
+    search.add_argument("--scenario", action="append", metavar="NAME", help=which)
     jobs = (
         f"{_JOBS}; with --start, the most clusters at once (default: 12 per core, up to 48), of which those beyond"
         " four start only while the CPU is less than 70%% busy"

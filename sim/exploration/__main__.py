@@ -23,7 +23,6 @@ from sim.exploration.sites import (
     one_mutant_per_site,
     run_with_rare_site_coverage,
 )
-from sim.former_names import current_scenario_name
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 
 
@@ -34,7 +33,6 @@ def main() -> int:
     parser.add_argument(
         "--scenario",
         action="append",
-        type=current_scenario_name,
         choices=SHARES,
         help="generate plans of these scenarios only",
     )

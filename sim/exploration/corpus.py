@@ -16,8 +16,7 @@ import msgspec
 from refjs.core.types.rng import Rng
 from refjs.support.input_files import RECORDS_MAX, read_input_file
 from sim.bad_input import BadInputError
-from sim.former_names import current_scenario_name
-from sim.plans.plan import Plan
+from sim.plans.plan import Plan, with_current_scenario_name
 from sim.scenarios.field_generator import pick_one
 
 FILE: Final = "plans.jsonl"
@@ -70,8 +69,7 @@ class Corpus:
         try:
             for line in whole.splitlines():
                 entry = msgspec.json.decode(line, type=Entry)
-                plan = msgspec.structs.replace(entry.plan, scenario=current_scenario_name(entry.plan.scenario))
-                self._add_entry(msgspec.structs.replace(entry, plan=plan))
+                self._add_entry(msgspec.structs.replace(entry, plan=with_current_scenario_name(entry.plan)))
                 self.hits.update(self.entries[-1].new)
         except msgspec.MsgspecError as error:
             self.close()

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
 from sim.faults import Fault
-from sim.former_names import current_scenario_name
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.coincidences import with_timed_fault_pattern
@@ -117,7 +116,7 @@ def apply_mutators(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator
             check(new)
             if is_feasible_and_survivable(new):
                 return new
-    return generate_random_plan(rng, [current_scenario_name(plan.scenario or FUZZ)])
+    return generate_random_plan(rng, [plan.scenario or FUZZ])
 
 
 def _drop_invalid_requests(plan: Plan) -> Plan:

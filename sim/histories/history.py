@@ -66,11 +66,6 @@ class History:
         self._operations = 0
         self._refusals = Refusals()
 
-    @property
-    def footage(self) -> Capture | None:
-        """An alias for ``capture``, kept for compatibility with version 0.2.0 and earlier."""
-        return self.capture
-
     def detached(self) -> History:
         """Move the records into a new history and return it, leaving this history empty.
 

@@ -769,10 +769,3 @@ Record: TypeAlias = (
     | Failed
     | Ended
 )
-
-# Aliases for the names used in version 0.2.0 and earlier.
-Settled = AckConfirmed
-StreamTold = StreamInfoSeen
-ConsumerTold = ConsumerInfoSeen
-Conversed = VectorPlayed
-Stocked = LeaksChecked

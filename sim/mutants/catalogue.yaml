@@ -1,7 +1,6 @@
 # Hand-written mutants that the simulator's checkers must kill.  docs/internals/testing.md describes the format.
 
 - name: vote sent before it is durable
-  alias: vote told before it is durable
   story: A voter that loses power votes again in the same term.
   switch: vote_before_sync
   killed_by: [R6, R13]
@@ -10,7 +9,6 @@
   contested: true
 
 - name: a candidate requests votes before fsync
-  alias: a candidate tells its own vote at once
   story: A power failure erases the candidate's own vote, and it votes for another server.
   module: refjs.core.raft.state
   function: State.send
@@ -175,7 +173,6 @@
   contested: true
 
 - name: each append truncates the log
-  alias: each append cuts the log
   story: A delayed message removes newer entries.
   module: refjs.core.raft.follower
   function: _take_entries
@@ -195,7 +192,6 @@
   scenario: raft_group
 
 - name: append accepted before fsync
-  alias: accepted before the disk has it
   story: Only the reply to an append skips the wait for fsync.
   module: refjs.core.raft.outbox
   function: Outbox.send
@@ -249,7 +245,6 @@
   trigger: islands
 
 - name: an empty follower does not reply
-  alias: an empty log says nothing
   story: A server that lost its disk does not report which entries it lacks.
   module: refjs.core.raft.follower
   function: on_append
@@ -302,7 +297,6 @@
   scenario: raft_group
 
 - name: a damaged log is reset
-  alias: a damaged log begins anew
   story: 'The server discards its log and continues to vote (based on nats-server #7556).'
   module: refjs.core.raft.durable_state
   function: DiskStore.recover
@@ -344,7 +338,6 @@
   scenario: raft_group
 
 - name: the rejection hint is too high
-  alias: hint beyond what agrees
   story: The leader and the follower never find the index at which their logs diverge.
   module: refjs.core.raft.memory_log
   function: MemoryLog.agree_at
@@ -399,7 +392,6 @@
   - {do: publish, at_ms: 0, client: p1, count: 1000, ids: none}
 
 - name: a purge resets the sequence
-  alias: a purge begins sequences anew
   story: The next message gets sequence 1.
   module: refjs.core.stream.store
   function: MessageStore.clear
@@ -409,7 +401,6 @@
   scenario: retention
 
 - name: a mirror resumes one message too late
-  alias: a copy asks one message too late
   story: Each new consumer on the origin stream skips one message.
   module: refjs.core.jetstream.streams.sources
   function: SourceReader._copy_request
@@ -419,7 +410,6 @@
   scenario: mirrors
 
 - name: an ordered consumer resumes one message too late
-  alias: a view goes on one message too late
   story: A start sequence is off by one.
   module: refjs.core.replica.start_position
   function: _find_start_seq
@@ -443,7 +433,6 @@
   - {do: ask, at_ms: 70000, request: STREAM.PURGE.ORDERS}
 
 - name: stream creation ignores a conflict
-  alias: any stream of a name will do
   story: A create request succeeds although the existing stream has a different configuration.
   module: refjs.core.jetstream.api.stream_api
   function: StreamApi._read_create
@@ -459,7 +448,6 @@
   - {do: add_stream, at_ms: 5000, config: {max_msgs: 1000000}}
 
 - name: one replica too few
-  alias: one replica less than asked
   story: Placement omits the last server.
   module: refjs.core.cluster.placement
   function: choose
@@ -469,7 +457,6 @@
   scenario: leader_crash
 
 - name: a duplicate gets the wrong sequence
-  alias: a duplicate is told another sequence
   story: The acknowledgement names the sequence after the original's.
   module: refjs.core.stream.duplicate_window
   function: DuplicateWindow.find
@@ -487,7 +474,6 @@
   scenario: leader_crash
 
 - name: snapshots omit message IDs
-  alias: message IDs are no part of a snapshot
   story: A restarted server stores duplicates.
   module: refjs.core.stream.duplicate_window
   function: DuplicateWindow.read
@@ -497,7 +483,6 @@
   scenario: leader_crash
 
 - name: acks are confirmed before they are committed
-  alias: acks are confirmed before they are agreed
   story: A new leader does not know about a confirmed ack.
   module: refjs.core.jetstream.consumers.acks
   function: confirmation
@@ -542,7 +527,6 @@
   scenario: leader_crash
 
 - name: unacknowledged messages are dropped
-  alias: what is not acknowledged is forgotten
   story: Nothing is redelivered after `ack_wait`.
   module: refjs.core.consumer.consumer
   function: Consumer._pass_time
@@ -580,7 +564,6 @@
   - {do: pull, at_ms: 0, client: c4, work_ms: 2000}
 
 - name: a consumer skips a message
-  alias: a consumer passes a message over
   story: One message is skipped after every twentieth.
   module: refjs.core.consumer.consumer
   function: Consumer._move_past
@@ -602,7 +585,6 @@
   scenario: leader_crash
 
 - name: a work queue removes on delivery
-  alias: a work queue forgets on delivery
   story: A job is lost if its worker crashes.
   module: refjs.core.replica.replica
   function: Replica._for_consumer
@@ -623,7 +605,6 @@
   scenario: retention
 
 - name: acknowledged messages are never removed
-  alias: nothing is let go
   story: Interest and work-queue retention remove nothing.
   module: refjs.core.replica.retention
   function: remove_acked
@@ -686,7 +667,6 @@
   - {do: update, at_ms: 50000, config: {max_msgs_per_subject: 10}}
 
 - name: a lowered limit is not applied
-  alias: a lower limit spares what is stored
   story: A subject exceeds its new limit until its next message arrives.
   module: refjs.core.stream.stream
   function: Stream._enforce_subject_limits
@@ -709,7 +689,6 @@
   scenario: retention
 
 - name: the deliver policy is ignored
-  alias: a new consumer begins at the beginning
   story: Every new consumer starts at the first message.
   module: refjs.core.replica.start_position
   function: find_start
@@ -718,7 +697,6 @@
   scenario: retention
 
 - name: max_ack_pending is ignored
-  alias: max_ack_pending is not looked at
   story: A slow worker receives an unlimited number of messages.
   module: refjs.core.jetstream.consumers.delivery_order
   function: DeliveryOrder._has_room
@@ -746,7 +724,6 @@
   scenario: retention
 
 - name: timestamps follow the leader's clock
-  alias: a message has the time of its leader's clock
   story: Timestamps decrease after a leader with a fast clock fails.
   module: refjs.core.jetstream.streams.stream_host
   function: StreamHost.timestamp
@@ -765,7 +742,6 @@
   scenario: mixed_workload
 
 - name: num_pending counts removed messages
-  alias: what was deleted is still to come
   story: Purges and deletes do not reduce `num_pending`.
   module: refjs.core.consumer.consumer
   function: Consumer.removed
@@ -775,7 +751,6 @@
   scenario: mixed_workload
 
 - name: a nak's delay is ignored
-  alias: a nak's delay is not waited for
   story: The message is redelivered immediately.
   module: refjs.core.consumer.consumer
   function: Consumer._put_off
@@ -785,7 +760,6 @@
   scenario: mixed_workload
 
 - name: in-progress acks are ignored
-  alias: a sign of work is not heard
   story: A message is redelivered while a client is still working on it.
   module: refjs.core.consumer.consumer
   function: Consumer._extend
@@ -794,7 +768,6 @@
   scenario: mixed_workload
 
 - name: a read misses an existing key
-  alias: a reader is told that there is nothing
   story: One in twenty reads of a key finds no value.
   module: refjs.core.stream.search
   function: select
@@ -805,7 +778,6 @@
   scenario: concurrent_writes
 
 - name: a purged key keeps its history
-  alias: a key is purged, and its history stays
   story: A rollup removes nothing.
   module: refjs.core.stream.stream
   function: Stream.enforce_limits
@@ -814,7 +786,6 @@
   scenario: maintenance
 
 - name: a stream update is not applied
-  alias: an update is granted and not kept
   story: The update succeeds, but the stream keeps its old configuration.
   module: refjs.core.stream.stream
   function: Stream._configure
@@ -832,7 +803,6 @@
   scenario: traces
 
 - name: a deleted consumer keeps running
-  alias: a consumer is deleted in words only
   story: The deletion is confirmed but not applied.
   module: refjs.core.replica.consumer_changes
   function: delete_consumer
@@ -848,7 +818,6 @@
   killed_by: [M5, M7]
 
 - name: an expired ack wait restarts
-  alias: an ack wait begins anew when it is over
   story: Pull requests expire although a message is due for redelivery.
   module: refjs.core.consumer.consumer
   function: Consumer._pass_time

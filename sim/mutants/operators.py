@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from refjs.support.former_names import find_current_name
 from sim.mutants.patch import Edit, Function, Mutant, Source, module_source
 
 Change: TypeAlias = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
@@ -40,7 +39,6 @@ _UNOBSERVABLE: Final = frozenset({"__repr__", "__str__", "check_invariants"})
 
 def generate_module_mutants(module: str, source: Source | None = None) -> list[Mutant]:
     """Return every mutant of a module, in line order."""
-    module = find_current_name(module)
     source = source or module_source(module)
     seen: Counter[str] = Counter()
 

@@ -26,7 +26,6 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 import msgspec
 
-from refjs.support.former_names import find_current_name
 from refjs.support.input_files import read_input_file
 from sim.bad_input import BadInputError
 from sim.plans.actions import Action
@@ -50,7 +49,6 @@ class Patch(msgspec.Struct, frozen=True):
     append: str = ""
     switch: str = ""
     name: str = ""
-    alias: str = ""
     killed_by: tuple[str, ...] = ()
     scenario: str = "fuzz"
     trigger: str = ""
@@ -97,11 +95,8 @@ class Mutant:
         return self.patch.story or f"{self.function} of {self.module} {what} in line {self.line}."
 
     def name_contains(self, text: str) -> bool:
-        """Return whether ``text`` occurs in the mutant's name or former name.
-
-        For a generated mutant, ``identity`` is searched instead of a former name.
-        """
-        return text in self.name or text in (self.identity if self.operator else self.patch.alias)
+        """Return whether ``text`` occurs in the mutant's name, or in the ``identity`` of a generated mutant."""
+        return text in self.name or (bool(self.operator) and text in self.identity)
 
 
 @final
@@ -185,7 +180,6 @@ def load_patch_mutants(path: Path = CATALOGUE) -> list[Mutant]:
 def mutant_from_patch(patch: Patch, name: str = "patch", source: Source | None = None) -> Mutant:
     """Locate a patch in its module and return the mutant. ``name`` is used if the patch has no name."""
     name = patch.name or name
-    patch = msgspec.structs.replace(patch, module=find_current_name(patch.module))
     if [patch.faulty is not None, *map(bool, (patch.insert, patch.append, patch.switch))].count(True) != 1:
         raise BadInputError("a patch needs exactly one of `faulty`, `insert`, `append` and `switch`")
     if patch.switch:

@@ -520,10 +520,6 @@ def default_workload(
     return (*adding, *publishing, *(Pull(0, f"c{n}", work_ms=20) for n in range(1, workers + 1)))
 
 
-usual = default_workload
-"""The former name of ``default_workload``."""
-
-
 def appending(*, publishers: int = 2, every_ms: int = 200, count: int = 1_000) -> tuple[Action, ...]:
     """Return a workload in which publishers append to a bare Raft log, without streams or message IDs."""
     return tuple(Publish(0, f"p{n}", count, every_ms, Ids.NONE) for n in range(1, publishers + 1))

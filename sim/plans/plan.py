@@ -53,6 +53,7 @@ from sim.plans.actions import (
     client_names,
     describe_action,
 )
+from sim.plans.renamed_scenarios import find_current_scenario_name
 from sim.plans.trace_files import BadTraceError, embed_traces
 from sim.plans.yaml_file import BadYamlError
 from sim.wording import format_validation_error
@@ -220,7 +221,12 @@ def parse_plan(text: str) -> Plan:
         raise BadPlanError(str(error)) from error
     if plan.end_ms <= plan.heal_ms:
         raise BadPlanError(f"end_ms ({plan.end_ms}) must be greater than heal_ms ({plan.heal_ms})")
-    return plan
+    return with_current_scenario_name(plan)
+
+
+def with_current_scenario_name(saved: Plan) -> Plan:
+    """Return a plan that was read from a file, with today's name of its scenario."""
+    return msgspec.structs.replace(saved, scenario=find_current_scenario_name(saved.scenario))
 
 
 def plan_of(history: History) -> Plan | None:
@@ -229,7 +235,7 @@ def plan_of(history: History) -> Plan | None:
     if began is None or not began.plan:
         return None
     try:
-        return msgspec.convert(began.plan, Plan)
+        return with_current_scenario_name(msgspec.convert(began.plan, Plan))
     except msgspec.ValidationError as error:
         problem = format_validation_error(error)
         raise BadPlanError(f"the plan in the history is not valid in this version of refjs: {problem}") from error

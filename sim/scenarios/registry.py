@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from collections.abc import Mapping
 from typing import Final
 
 from sim.bad_input import BadInputError
-from sim.former_names import current_scenario_name
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,
@@ -99,29 +97,11 @@ _ALL: Final = (
 )
 
 _BETWEEN_STEPS: Final = (deliveries(), deliveries_standalone(), long_operations(), long_operations_standalone())
-_BY_NAME: Final = {scenario.name: scenario for scenario in (*_ALL, *_BETWEEN_STEPS, workloads(_ALL))}
 
 
-class _Scenarios(Mapping[str, Scenario]):
-    """A mapping that lists the current scenario names and also accepts the former names.
-
-    A run's history begins with the scenario name, so renaming a scenario would change the history's fingerprint. A
-    scenario that is looked up by its former name runs under that name, so that a stored run replays with the same
-    fingerprint.
-    """
-
-    def __getitem__(self, name: str) -> Scenario:
-        scenario = _BY_NAME[current_scenario_name(name)]
-        return scenario if scenario.name == name else replace(scenario, name=name)
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(_BY_NAME)
-
-    def __len__(self) -> int:
-        return len(_BY_NAME)
-
-
-SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
+SCENARIOS: Final[Mapping[str, Scenario]] = {
+    scenario.name: scenario for scenario in (*_ALL, *_BETWEEN_STEPS, workloads(_ALL))
+}
 """The scenarios that ``refjs sim`` can run, in the order in which they are listed."""
 
 INTERNAL_SCENARIOS: Final = frozenset({

@@ -113,11 +113,6 @@ class Run:
     cpu_seconds: float
 
     @property
-    def judgement(self) -> CheckResult:
-        """An alias of ``result``, which had this name up to version 0.2.0."""
-        return self.result
-
-    @property
     def speed(self) -> float:
         """The simulation speed, in simulated seconds per CPU second."""
         return self.simulated_ns / SECOND / self.cpu_seconds
@@ -127,10 +122,6 @@ def generate_plan(scenario: Scenario, seed: int, profile: Release | None = None)
     """Generate a scenario's plan from a seed. ``profile`` selects the release that the servers imitate."""
     plan = complete(scenario, seed, scenario.plan(World(seed).stream("plan"), scenario.setup.server_names))
     return with_profile(plan, profile)
-
-
-draw_plan: Final = generate_plan
-"""An alias of ``generate_plan``, which had this name up to version 0.2.0."""
 
 
 def with_profile(plan: Plan, profile: Release | None) -> Plan:
@@ -157,12 +148,11 @@ def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
     )
 
 
-def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: bool = False, film: bool = False) -> Run:
+def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: bool = False) -> Run:
     """Run a scenario with the given plan, or with a plan generated from the seed.
 
     Raises ``BadPlanError`` if the plan is not valid for the scenario. ``capture`` also records the messages and log
-    positions that diagrams need, without changing the history. ``film`` is the name that ``capture`` had up to version
-    0.2.0, and is still accepted.
+    positions that diagrams need, without changing the history.
     """
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     check(plan)
@@ -177,7 +167,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
         )
     started = process_time()
     world = World(seed)
-    history = History(world, capture=Capture(world) if capture or film else None)
+    history = History(world, capture=Capture(world) if capture else None)
     # A user's application may compute for as long as it likes.
     watchdog = raise_if_stalled(world, len(plan.server_names)) if scenario.guest is None else nullcontext()
     try:

@@ -99,22 +99,6 @@ def test_help_of_every_command_has_exit_codes_and_no_former_spelling() -> None:
             parse(example)
 
 
-def test_abbreviations_of_release_0_4_keep_their_meaning() -> None:
-    """A prefix that named one flag still does. Only ``--seed`` has changed, from short for ``--seeds`` to a flag."""
-    own = json.loads((ROOT / "tests/release/api/version_0_4.json").read_bytes())["flags"]
-    taken = set()
-    for command, flags in own.items():
-        parser = PARSERS.get(command.removeprefix("refjs").strip())
-        for flag in flags if parser is not None else ():
-            actions = parser._option_string_actions
-            for prefix in (flag[:length] for length in range(3, len(flag))):
-                if [each for each in flags if each.startswith(prefix)] == [flag]:
-                    now = [prefix] if prefix in actions else [each for each in actions if each.startswith(prefix)]
-                    if [actions[each] for each in now] != [actions[flag]]:
-                        taken.add(f"{command} {prefix}")
-    assert taken == {f"refjs sim {name} --seed" for name in ("app", "campaign", "whatif")}
-
-
 @pytest.mark.parametrize(
     ("former", "current"),
     [

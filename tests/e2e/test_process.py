@@ -288,7 +288,6 @@ def test_cli_imports_almost_nothing_before_main() -> None:
         "refjs.cli.main",
         "refjs.support",
         "refjs.support.core_build",
-        "refjs.support.former_names",
     ]
 
 

@@ -93,7 +93,7 @@ def test_snapshot_mutants_are_detected(name: str, where: str, property_id: str) 
     """A snapshot that is incomplete, or that undoes later entries, violates a property."""
     scope = next(scope for scope in SCOPES if scope.name.startswith(f"{where}:"))
     with apply_mutants(
-        next(mutant for mutant in load_patch_mutants() if name in {mutant.patch.name, mutant.patch.alias})
+        next(mutant for mutant in load_patch_mutants() if mutant.name == name)
     ):
         violation = seen(scope).violation
     assert violation is not None

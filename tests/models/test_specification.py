@@ -34,7 +34,7 @@ pytestmark = pytest.mark.needs("spin", "gcc")
 BATCH: Final = 30
 CHAOS: Final = replace(raft_group(), clients=appending(publishers=1, every_ms=2_000))
 FAULTS: Final = {
-    "vote told before it is durable": "new_term>=kept_term",
+    "vote sent before it is durable": "new_term>=kept_term",
     "ballot forgotten by a restart": "new_term>=kept_term",
     "sent counts as stored": "commit[s]==i",
     "entries acknowledged before they are durable": "commit[s]==i",
@@ -130,7 +130,7 @@ def test_metadata_group_conforms_to_the_spec_under_chaos(seed: int) -> None:
 @pytest.mark.parametrize("name", FAULTS)
 def test_spec_rejects_runs_with_an_injected_bug(name: str) -> None:
     """The specification rejects a run with an injected bug, and accepts the same plan without the bug."""
-    mutant = next(each for each in load_patch_mutants() if name in {each.patch.name, each.patch.alias})
+    mutant = next(each for each in load_patch_mutants() if each.name == name)
     fault = mutant.patch
     intact = replace(SAFE, cautious=fault.prevotes or not fault.contested, contested=fault.contested)
     faulty = replace(intact, rules=raft_rules_with_bug(fault)) if fault.switch else intact

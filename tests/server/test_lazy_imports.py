@@ -64,7 +64,6 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.ports",
         "refjs.server.settings",
         "refjs.support.core_build",
-        "refjs.support.former_names",
         "refjs.core.lazy_dataclass",
         "refjs.core.types",
         "refjs.core.types.digits",

@@ -164,7 +164,10 @@ def build_examples(language: str) -> tuple[list[str], list[str]]:
         run_build("go", "build", "-buildvcs=false", "-o", str(home / "mistakes"), "./mistakes", cwd=source)
         return [str(home / "example-tests")], [str(home / "mistakes")]
     if language == "java":
-        path, files = f"{home}/examples:{home}/target/dependency/*", [*source.glob("*.java"), kit / "TestServer.java"]
+        path, files = (
+            f"{home}/examples:{home}/target/dependency/*",
+            [*source.glob("*.java"), *kit.rglob("TestServer.java")],
+        )
         run_build("javac", "-cp", path, "-d", "examples", *map(str, files), cwd=home)
         java = [*_JAVA, "-cp", path]
         return [*java, "RetryExample"], [*java, "Mistakes"]

@@ -60,7 +60,6 @@ def test_plugin_imports_nothing_else_until_a_fixture_is_used(tmp_path: Path) -> 
     expected = [
         "refjs",
         "refjs.support",
-        "refjs.support.former_names",
         "refjs.support.lazy_names",
         "refjs.testing",
         "refjs.testing.plugin",

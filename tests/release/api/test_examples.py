@@ -1,4 +1,4 @@
-"""The programs on the pages about the Python API run, print the documented output, and use every name."""
+"""The programs on the page about the Python API run, print the documented output, and use every name."""
 
 from __future__ import annotations
 
@@ -13,17 +13,11 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from tests.support.manual import sections
-from tests.tools.documented import API_PAGE, DOTTED_NAME, programs, read_pages
+from tests.support.manual import API_PAGE, read_pages, read_programs, sections
 from tests.tools.tidy import ROOT
 
-TEXTS: Final = {
-    "python-api": sections("reference/python-api.md"),
-    "former-names": sections("reference/former-names.md"),
-}
-"""The parts of the manual that describe the Python API."""
-FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}
-"""Aliases from version 0.2.0.  The pages show the current names, and test_former_version.py checks these."""
+TEXT: Final = sections("reference/python-api.md")
+DOTTED_NAME: Final = r"`((?:refjs|sim|models)\.[\w.]*\w)[`(]"
 PACKAGES: Final = (
     "refjs.testing",
     "refjs.control",
@@ -53,13 +47,9 @@ class Example(NamedTuple):
 
 
 def examples() -> list[Example]:
-    """Return the programs of the pages, in their order."""
-    found = []
-    for page, text in TEXTS.items():
-        blocks = re.finditer(r"``` ?python\n(.*?)``` *\n(?:\n```text\n(.*?)```)?", text, re.DOTALL)
-        for number, block in enumerate(blocks, 1):
-            found.append(Example(f"{page}-{number}", dedent(block[1]), block[2]))
-    return found
+    """Return the programs of the page, in their order."""
+    blocks = re.finditer(r"``` ?python\n(.*?)``` *\n(?:\n```text\n(.*?)```)?", TEXT, re.DOTALL)
+    return [Example(f"python-api-{number}", dedent(block[1]), block[2]) for number, block in enumerate(blocks, 1)]
 
 
 EXAMPLES: Final = examples()
@@ -103,10 +93,10 @@ def test_every_public_name_appears_in_an_example(package: str) -> None:
     """The documented programs use every name that a package exports, and no other name."""
     declared = set(import_module(package).__all__)
     shown = {name for example in EXAMPLES for module, name in used(example.code) if module == package}
-    assert (declared - shown - FORMER_NAMES, shown - declared) == (set(), set())
+    assert (declared - shown, shown - declared) == (set(), set())
 
 
-@pytest.mark.parametrize(("page", "code"), programs(ROOT).items())
+@pytest.mark.parametrize(("page", "code"), read_programs(ROOT).items())
 def test_docs_and_notebooks_import_only_public_names(page: str, code: str) -> None:
     """No program on a page or in a notebook imports anything that may move without notice."""
     ours = {(module, name) for module, name in imported(code) if module.partition(".")[0] in {"refjs", "sim", "models"}}
@@ -117,7 +107,7 @@ def test_other_pages_use_only_the_dotted_names_of_the_python_api() -> None:
     """A page links to the file of an internal name, so that no reader takes that name for a promise."""
     pages = dict(read_pages(ROOT))
     public = {f"{package}.{name}" for package in PACKAGES for name in import_module(package).__all__}
-    public |= {*PACKAGES, *re.findall(DOTTED_NAME, pages[API_PAGE] + TEXTS["former-names"])}
+    public |= {*PACKAGES, *re.findall(DOTTED_NAME, pages[API_PAGE])}
     named = {(page, name) for page, text in pages.items() for name in re.findall(DOTTED_NAME, text)}
     assert len(named) > len(PACKAGES)
     assert sorted((page, name) for page, name in named if name not in public) == []
@@ -133,10 +123,7 @@ def test_every_public_name_is_importable_and_has_a_docstring(package: str) -> No
         assert not (callable(value) or hasattr(value, "__path__")) or value.__doc__, f"{package}.{name} says nothing"
 
 
-LOADED: Final = (
-    "refjs refjs.conform refjs.support refjs.support.former_names refjs.support.lazy_names "
-    "refjs.testing sim sim.former_names"
-)
+LOADED: Final = "refjs refjs.conform refjs.support refjs.support.lazy_names refjs.testing sim"
 EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "matplotlib", "msgspec", "nacl", "uvloop", "wsproto")
 
 
@@ -173,14 +160,13 @@ def test_import_error_names_the_missing_extra(name: str, extra: str) -> None:
 
 def test_api_reference_lists_exactly_the_public_names() -> None:
     """The tables about the Python API list exactly the names that the packages export."""
-    page = "\n".join(TEXTS.values())
     for package in ("refjs.testing", "refjs.broker", "refjs.raft", "refjs.conform", "sim"):
-        section = page.partition(f"\n## `{package}`\n")[2].partition("\n```")[0]
+        section = TEXT.partition(f"\n## `{package}`\n")[2].partition("\n```")[0]
         rows = [line for line in section.splitlines() if line.startswith("| `")]
         named = {name for row in rows for name in re.findall(r"`(\w+)`", row.split(" | ")[0])}
         also = {name for row in rows for name in re.findall(r"`(\w+)`", row)}
         declared = set(import_module(package).__all__)
-        assert (named - declared, declared - also - FORMER_NAMES) == (set(), set()), package
+        assert (named - declared, declared - also) == (set(), set()), package
 
 
 @pytest.mark.slow

@@ -308,7 +308,7 @@ def test_each_extra_installs_and_works_on_its_own(extra: str, wheel: Path, place
     for name in COMMANDS:
         check_command(environment, name, extra)
     if extra == "sim":  # Scripts are loaded only when one is run.
-        environment.succeed("refjs", "sim", "explore", "--scenario", "scripts", "--runs", "2", "--jobs", "1")
+        environment.succeed("refjs", "sim", "explore", "--scenario", "traces", "--runs", "2", "--jobs", "1")
     if extra == "demo":
         check_the_three_commands(environment)
     if extra == "campaign":

@@ -68,3 +68,17 @@ def test_saved_files_name_their_version_outside_the_fingerprint(
     history.write_text(changed.replace(f',"refjs":"{__version__}"', ""))
     assert main(["sim", "replay", str(history)]) == 0
     assert capsys.readouterr().out.endswith("The verdict is the same.\n")
+
+
+def test_plan_and_history_with_a_scenario_name_of_0_2_0_open(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Both files select the renamed scenario, although no command accepts its former name."""
+    plan, history = tmp_path / "plan.yaml", tmp_path / "run.jsonl"
+    assert main(["sim", "run", "raft_fuzz", "--save-plan", str(plan), "--history", str(history)]) == 0
+    for path in (plan, history):
+        path.write_text(path.read_text().replace("raft_fuzz", "raft_anything").replace(__version__, "0.2.0"))
+        capsys.readouterr()
+        assert main(["sim", "replay", str(path), "--json"]) == 0
+        assert json.loads(capsys.readouterr().out)["scenario"] == "raft_fuzz"
+    assert main(["sim", "run", "raft_anything"]) == 2

@@ -11,19 +11,22 @@ import sys
 import traceback
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from refjs.storage.memory import MemoryDisk
-from refjs.wire.parser import Parser
-
+import refjs
 from refjs.broker.events import ConnectionClosed, ConnectionOpened, Received, Stopping
 from refjs.testing.virtual import VirtualServer
+
+if TYPE_CHECKING:
+    from refjs.core.storage.memory import MemoryDisk
 
 Files = dict[str, bytearray]
 """The contents of one disk. Hard links share their ``bytearray``."""
 Arrived = list[tuple[str, bytes | None]]
 """The data that each connection has received, or None if the server has closed it."""
 
+_CORE: Final = "refjs.core" if Path(refjs.__file__).with_name("core").is_dir() else "refjs"
+"""The package of the core, which moved in 0.5.0."""
 _SECOND: Final = 10**9
 _TRAVEL: Final = 10_000
 _HASTE: Final = 4
@@ -32,7 +35,7 @@ _STARTUP: Final = 14 * _SECOND
 
 
 def _make_disk(files: Files) -> MemoryDisk:
-    disk = MemoryDisk()
+    disk: MemoryDisk = import_module(f"{_CORE}.storage.memory").MemoryDisk()
     disk._files = pickle.loads(pickle.dumps(files))
     return disk
 
@@ -95,7 +98,7 @@ class _Connection:
 
     def __init__(self, name: str, number: int, arrived: Arrived) -> None:
         self.name, self.number, self._arrived = name, number, arrived
-        self.parser = Parser()
+        self.parser = import_module(f"{_CORE}.wire.parser").Parser()
 
     def receive(self, data: bytes) -> None:
         self._arrived.append((self.name, data))

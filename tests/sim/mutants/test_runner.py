@@ -70,7 +70,7 @@ def test_a_campaign_saves_its_results_and_updates_the_table(
     page.parent.mkdir(parents=True)
     page.write_text("# Prose\n")
     for _ in range(2):
-        assert main(["--only", "accepted before the disk has it", "--shrink-seconds", "0"]) == 0
+        assert main(["--only", "append accepted before fsync", "--shrink-seconds", "0"]) == 0
 
     assert capsys.readouterr().out.count("append accepted before fsync: killed by R8") == 2
     assert len((tmp_path / "build/sensitivity.jsonl").read_text().splitlines()) == 1

@@ -124,8 +124,8 @@ public final class TestServer implements AutoCloseable {
     return toPlainMap(call(operation, fields));
   }
 
-  /** Like {@code perform}, with jnats's types. It uses HTTP, which works while a fault stops the NATS connections. */
-  public Map<String, JsonValue> call(String operation, Map<String, ?> fields) {
+  /** Sends a control operation over HTTP, which works while a fault stops the NATS connections. */
+  private Map<String, JsonValue> call(String operation, Map<String, ?> fields) {
     var request = new HashMap<>(Map.of("server", new JsonValue(id)));
     fields.forEach((name, value) -> request.put(name, toJson(value)));
     try {

@@ -1,1 +1,0 @@
-src/main/java/refjs/TestServer.java
