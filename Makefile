@@ -105,7 +105,7 @@ search: $(CURRENT) ## | give new random traces to the reference, the simulator a
 	@$(BIN)/python -m tests.search $(SEARCH)
 
 mutants: $(CURRENT) ## | run mutation tests on the central modules (long); MUTANTS="--seed 2" selects another sample
-	@$(BIN)/python -m tests.tools.mutants $(MUTANTS)
+	@$(BIN)/python -m sim.mutants --against tests $(MUTANTS)
 
 constraints: ## | update constraints.txt to the newest versions that pyproject.toml allows
 	@rm -rf build/constraints && $(FIND_PYTHON) && "$$python" -m venv build/constraints

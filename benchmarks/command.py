@@ -56,6 +56,7 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``bench``."""
     parser = subparsers.add_parser(
         "bench",
+        allow_abbrev=False,
         help="measure refjs beside nats-server",
         description="Measure refjs and nats-server with the same load, in turns; medians and ratios.",
         epilog="Exit codes: 0 every figure was taken, 1 one was not, 2 invalid input. Example: refjs bench --quick",

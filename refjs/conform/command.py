@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import shlex
 import signal
 import sys
 import threading
@@ -74,7 +73,7 @@ from refjs.support import vocabulary
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from refjs.support.vocabulary import STANDARD_OUTPUT, Options, keep_abbreviations, write_json
+from refjs.support.vocabulary import STANDARD_OUTPUT, Options, write_json
 
 MET: Final = 0
 NOT_MET: Final = 1
@@ -156,7 +155,6 @@ def _add_run_command(commands: SubParsers) -> None:
     vectors.add_argument("--list", action="store_true", help="list the selected vectors without running them")
     add_report_flags(parser)
     add_target_and_scorecard_flags(parser)
-    keep_abbreviations(parser, "--server", "--release", "--strict", "--control")
 
 
 def _add_compare_command(commands: SubParsers) -> None:
@@ -169,7 +167,6 @@ def _add_compare_command(commands: SubParsers) -> None:
     parser.add_argument("urls", nargs="*", metavar="[NAME=]URL", help="the same as --server")
     vocabulary.add_json_option(parser, "print a JSON array with the results of each server")
     _add_selection_options(parser)
-    keep_abbreviations(parser, "--release", "--json")
 
 
 def _add_file_commands(commands: SubParsers) -> None:
@@ -178,7 +175,7 @@ def _add_file_commands(commands: SubParsers) -> None:
     export = add_command(commands, "export", does, examples=examples, exit_codes=written)
     export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
     which = "expect the responses of this nats-server release, such as 2.12 or 2.12.1 (default: the newest)"
-    vocabulary.add_release_option(export, which, former="--as")
+    vocabulary.add_release_option(export, which)
     vocabulary.add_json_option(export, "print the folder and the number of vectors as JSON")
     does = "check vector files against the schema and the size limits"
     validate = add_command(commands, "validate", does, exit_codes=codes | {MET: "every file is valid"})
@@ -199,7 +196,6 @@ def _add_client_command(commands: SubParsers) -> None:
     setup.add_argument("--driver", default="", metavar="COMMAND", help="starts the small program around the library")
     how = f"play against servers that COMMAND starts, instead of test servers. {START_HELP}. Clusters need {{config}}"
     vocabulary.add_start_option(setup, how)
-    vocabulary.add_former_option(setup, "--nats-server", dest="start", type=_make_start_command)
     how = "scenarios at a time (default: 64; at most 200); lower it if that many drivers do not fit in memory"
     setup.add_argument("--jobs", type=int, default=64, metavar="N", help=how)
     which = parser.add_argument_group("the scenarios")
@@ -237,7 +233,6 @@ def _add_client_command(commands: SubParsers) -> None:
     }
     for name, text in files.items():
         reports.add_argument(f"--{name}", type=Path, metavar="FILE", help=text)
-    keep_abbreviations(parser, "--start", "--budget", "--slow-after", "--stall-after", "--strict")
 
 
 def _parse_limit(word: str) -> float:
@@ -247,13 +242,9 @@ def _parse_limit(word: str) -> float:
     return duration / SECOND
 
 
-def _make_start_command(program: str) -> str:
-    return f"{shlex.quote(program)} -c {{config}}"
-
-
 def _add_selection_options(parser: argparse.ArgumentParser) -> Options:
     vectors = parser.add_argument_group("the vectors")
-    vocabulary.add_release_option(vectors, RELEASE_HELP, former="--as")
+    vocabulary.add_release_option(vectors, RELEASE_HELP)
     add = vectors.add_argument
     add("--vector", action="append", default=[], metavar="GLOB", help="select vectors by ID or path (repeatable)")
     add("--requirement", action="append", default=[], metavar="ID", help="select vectors by rule (repeatable)")

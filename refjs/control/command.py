@@ -65,7 +65,6 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
         if "data" in operation.reply:
             command.add_argument("file", help="the file to write")
         _add_common_options(command)
-        vocabulary.keep_abbreviations(command, "--release")
     group_commands(parser, commands, _TASKS)
 
 
@@ -75,7 +74,7 @@ class _UrlOrId(argparse.Action):
     def __call__(
         self, _parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, flag: str | None = None
     ) -> None:
-        is_url = flag in ("-s", "--url") or re.search(r"[.:]|^localhost$", str(values))
+        is_url = flag == "-s" or re.search(r"[.:]|^localhost$", str(values))
         setattr(namespace, "url" if is_url else SERVER.name, values)
 
 
@@ -86,7 +85,7 @@ def _add_common_options(parser: argparse.ArgumentParser) -> None:
         f"the server's nats:// or http:// URL (default: $NATS_URL or {_DEFAULT_URL}); --server also takes the ID of a"
         " test server that create has started there, such as s1, and can be given once for each"
     )
-    vocabulary.add_server_option(parser, where, former="--url", action=_UrlOrId, default=unset)
+    vocabulary.add_server_option(parser, where, action=_UrlOrId, default=unset)
     vocabulary.add_json_option(parser, "print the reply as JSON", default=unset)
 
 
@@ -109,9 +108,7 @@ def _add_field_argument(parser: argparse.ArgumentParser, field: Field) -> None:
         about = (
             "2.15 switches off all guarantees of refjs; test servers have only that release and safe (default: safe)"
         )
-        vocabulary.add_release_option(
-            parser, about, former="--profile", dest="profile", parse=_name_test_server_profile
-        )
+        vocabulary.add_release_option(parser, about, dest="profile", parse=_name_test_server_profile)
     elif field.positional:
         many = "*" if field.kind is TEXTS else "?"
         parser.add_argument(field.name, nargs=None if field.required else many, **settings)

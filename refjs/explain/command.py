@@ -89,8 +89,6 @@ def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) 
     add("--jwt-seed", dest="user_seed", metavar="NKEY", help="the nkey seed for --jwt (--seed in the nats command)")
     add("--socks-proxy", metavar="PROXY", help="connect through this SOCKS5 proxy")
     add("--no-context", action="store_true", help="ignore the selected context")
-    newer = ("--format", "--js-event-prefix", "--jwt", "--jwt-seed", "--socks-proxy", "--no-context")
-    vocabulary.keep_abbreviations(parser, "--server", *newer)
 
 
 def _add_request_flags(parser: argparse.ArgumentParser) -> None:

@@ -92,7 +92,7 @@ def add_parser(subparsers: SubParsers) -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     which = f"behave like this nats-server release, such as 2.12 or 2.12.1 (default: {DEFAULT.release})"
-    vocabulary.add_release_option(parser, which, former="--as")
+    vocabulary.add_release_option(parser, which)
     vocabulary.add_json_option(parser, "has no effect, because the answers are always JSON")
     parser.set_defaults(release=DEFAULT.release)
 

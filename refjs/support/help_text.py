@@ -12,7 +12,7 @@ SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  #
 _WIDTH: Final = 78
 
 
-def add_command(  # noqa: PLR0913 - one argument for each part of a help text
+def add_command(
     commands: SubParsers,
     name: str,
     summary: str,
@@ -20,7 +20,6 @@ def add_command(  # noqa: PLR0913 - one argument for each part of a help text
     about: str = "",
     examples: Sequence[str] = (),
     exit_codes: Mapping[int, str] | None = None,
-    aliases: Sequence[str] = (),
 ) -> argparse.ArgumentParser:
     """Add a command. ``about`` continues the summary, and has one paragraph per line. Examples omit ``refjs``."""
     paragraphs = f"{summary[0].upper()}{summary[1:]}. {about}".split("\n")
@@ -28,7 +27,7 @@ def add_command(  # noqa: PLR0913 - one argument for each part of a help text
     sections += [format_exit_codes(exit_codes)] if exit_codes else []
     return commands.add_parser(
         name,
-        aliases=aliases,
+        allow_abbrev=False,  # A new option would change what an abbreviation means.
         help=summary,
         description="\n\n".join(textwrap.fill(each, _WIDTH, break_on_hyphens=False) for each in paragraphs),
         epilog="\n\n".join(sections),
@@ -46,11 +45,9 @@ def format_exit_codes(meanings: Mapping[int, str]) -> str:
 
 
 def group_commands(parser: argparse.ArgumentParser, commands: SubParsers, tasks: Mapping[str, Sequence[str]]) -> None:
-    """List the subcommands under the headings of ``tasks``, without their aliases. Call it after adding them all."""
+    """List the subcommands under the headings of ``tasks``. Call it after adding them all."""
     # argparse has no public way to group subcommands, so their rows are moved to argument groups.
     rows = {row.dest: row for row in commands._choices_actions}  # noqa: SLF001
-    for name, row in rows.items():
-        row.metavar = name
     for title, names in tasks.items():
         parser.add_argument_group(title)._group_actions.extend(rows.pop(name) for name in names)  # noqa: SLF001
     parser.add_argument_group("other commands")._group_actions.extend(rows.values())  # noqa: SLF001

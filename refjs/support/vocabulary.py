@@ -1,6 +1,5 @@
 """The options that several commands share. Each concept has one spelling, which is defined only here.
 
-A spelling of an earlier release is passed as ``former``. It keeps working, and the help does not show it.
 ``refjs serve`` does not use this module, because it has nats-server's flags.
 """
 
@@ -39,11 +38,11 @@ def add_budget_option(
 
 
 def add_seed_option(
-    options: Options, text: str, *, default: int | None = None, parse: Callable[[str], int] = int, former: str = ""
+    options: Options, text: str, *, default: int | None = None, parse: Callable[[str], int] = int
 ) -> None:
     """Add ``--seed``. In a command that runs a range of seeds, it is the first one."""
     about = text if default is None else f"{text} (default: {default})"
-    _add_option(options, ["--seed"], former, dest="seed", type=parse, default=default, metavar="N", help=about)
+    options.add_argument("--seed", dest="seed", type=parse, default=default, metavar="N", help=about)
 
 
 def add_seeds_option(options: Options, text: str, *, most: int, default: int | None = None) -> None:
@@ -52,9 +51,9 @@ def add_seeds_option(options: Options, text: str, *, most: int, default: int | N
     options.add_argument("--seeds", type=make_count_parser(most), default=default, metavar="N", help=about)
 
 
-def add_server_option(options: Options, text: str, *, former: str = "", **settings: Any) -> None:  # noqa: ANN401 - those of argparse
+def add_server_option(options: Options, text: str, **settings: Any) -> None:  # noqa: ANN401 - those of argparse
     """Add ``-s`` and ``--server``, whose value is ``url``."""
-    _add_option(options, ["-s", "--server"], former, **{"dest": "url", "metavar": "URL", "help": text} | settings)
+    options.add_argument("-s", "--server", **{"dest": "url", "metavar": "URL", "help": text} | settings)
 
 
 def add_server_option_and_argument(options: Options, text: str) -> None:
@@ -64,16 +63,15 @@ def add_server_option_and_argument(options: Options, text: str) -> None:
     either.add_argument("url", nargs="?", default=argparse.SUPPRESS, metavar="URL", help="the same as --server URL")
 
 
-def add_start_option(options: Options, text: str, *, former: str = "") -> None:
+def add_start_option(options: Options, text: str) -> None:
     """Add ``--start``, which is the command that starts a server."""
-    _add_option(options, ["--start"], former, dest="start", metavar="COMMAND", help=text)
+    options.add_argument("--start", dest="start", metavar="COMMAND", help=text)
 
 
 def add_release_option(
     options: Options,
     text: str,
     *,
-    former: str = "",
     dest: str = "release",
     parse: Callable[[str], object] = str,
 ) -> None:
@@ -82,7 +80,7 @@ def add_release_option(
     def parse_release(word: str) -> object:
         return parse(strip_release_prefix(word))
 
-    _add_option(options, ["--release"], former, dest=dest, type=parse_release, metavar="RELEASE", help=text)
+    options.add_argument("--release", dest=dest, type=parse_release, metavar="RELEASE", help=text)
 
 
 def add_json_option(options: Options, text: str, **settings: Any) -> None:  # noqa: ANN401 - those of argparse
@@ -131,27 +129,3 @@ def make_count_parser(most: int) -> Callable[[str], int]:
         raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {most:,}, not {word!r}")
 
     return parse
-
-
-def add_former_option(options: Options, flag: str, **settings: Any) -> None:  # noqa: ANN401 - those of argparse
-    """Add a spelling of an earlier release, which sets the same ``dest`` as the option that replaced it."""
-    options.add_argument(flag, **settings | {"help": argparse.SUPPRESS, "default": argparse.SUPPRESS})
-
-
-def _add_option(options: Options, flags: list[str], former: str, **settings: Any) -> None:  # noqa: ANN401 - those of argparse
-    options.add_argument(*flags, **settings)
-    if former:
-        add_former_option(options, former, **settings)
-
-
-def keep_abbreviations(parser: argparse.ArgumentParser, *newer: str) -> None:
-    """Keep the abbreviations that the flags in ``newer`` would make ambiguous. Call it after adding all options.
-
-    argparse accepts every unique prefix of a flag, so a new flag can break a command line that used to work.
-    """
-    actions = parser._option_string_actions  # noqa: SLF001 - argparse has no public way to add a hidden name
-    older = [flag for flag in actions if flag not in newer]
-    for prefix in sorted({flag[:length] for flag in newer for length in range(len("--x"), len(flag))}):
-        matches = [flag for flag in older if flag.startswith(prefix)]
-        if len(matches) == 1:
-            actions.setdefault(prefix, actions[matches[0]])

@@ -22,7 +22,7 @@ from refjs.support import vocabulary
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.release_names import find_release
 from refjs.support.terminal import escape_control_chars, make_console
-from refjs.support.vocabulary import Options, keep_abbreviations, make_count_parser
+from refjs.support.vocabulary import Options, make_count_parser
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.limits import INT64_MAX
@@ -34,7 +34,6 @@ from sim.world.releases import Release
 BAD_INPUT: Final = 2
 SEEDS_MAX: Final = 10_000_000
 JOBS_MAX: Final = 1_024
-MINUTES_MAX: Final = 365 * 24 * 60
 _WHICH: Final = "a name from `refjs sim list`, or your own scenario as FILE.py:NAME"
 _JOBS: Final = f"number of worker processes (default: one per core; at most {JOBS_MAX:,})"
 _RELEASES: Final = {each.number: each for each in reversed(Release) if each is not Release.SAFE}
@@ -112,7 +111,6 @@ def _add_run_command(commands: SubParsers) -> None:
     output.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
     where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
     _add_real_server_options(parser).add_argument("--keep", type=Path, metavar="FOLDER", help=where)
-    keep_abbreviations(parser, "--release")
     parser.set_defaults(sim_run=_make_lazy_command("run_command", "run_one"))
 
 
@@ -135,7 +133,7 @@ def _add_app_command(commands: SubParsers) -> None:
     vocabulary.add_seeds_option(
         search, "the number of seeds (default: 100, or unlimited with --budget)", most=SEEDS_MAX
     )
-    vocabulary.add_seed_option(search, "the first seed", default=0, former="--first")
+    vocabulary.add_seed_option(search, "the first seed", default=0)
     _add_release_option(search)
     which = f"switch off a guarantee that only refjs gives; can be repeated: {', '.join(Guarantee)}"
     search.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
@@ -158,9 +156,6 @@ def _add_app_command(commands: SubParsers) -> None:
     )
     vocabulary.add_json_option(output, how)
     output.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
-    newer = ("--budget", "--seed", "--release", "--stop-after", "--args", "--only-assertions", "--port", "--fail-fast")
-    keep_abbreviations(parser, *newer, "--stall-after")
-    keep_abbreviations(parser, "--stall-after")  # In 0.4.0, --st was short for --stop-after.
     parser.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
 
 
@@ -217,7 +212,6 @@ def _add_whatif_command(commands: SubParsers) -> None:
     runs.add_argument("--plans", type=Path, metavar="FOLDER", help=worst)
     whole = "print the report as one JSON object, with the figures for refjs and the changes that did not help"
     vocabulary.add_json_option(runs, whole)
-    keep_abbreviations(parser, "--seed", "--release")
     parser.set_defaults(sim_run=_make_lazy_command("whatif_command", "run_whatif"))
 
 
@@ -270,9 +264,7 @@ def _add_diff_command(commands: SubParsers) -> None:
 def _add_check_command(commands: SubParsers) -> None:
     codes = _VERDICTS | {0: "passed, or inconclusive because the history has no evidence for any property"}
     examples = ["sim check run.jsonl --json"]
-    parser = add_command(
-        commands, "check", "check a saved history", examples=examples, exit_codes=codes, aliases=["judge"]
-    )
+    parser = add_command(commands, "check", "check a saved history", examples=examples, exit_codes=codes)
     parser.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
     parser.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
     parser.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
@@ -305,7 +297,7 @@ def _add_campaign_command(commands: SubParsers) -> None:
     vocabulary.add_budget_option(search, "the runs that are under way at the end are dropped")
     count = "the number of seeds (default: 100, or unlimited with --budget or --until-failure)"
     vocabulary.add_seeds_option(search, count, most=SEEDS_MAX)
-    vocabulary.add_seed_option(search, "the first seed", default=0, former="--first")
+    vocabulary.add_seed_option(search, "the first seed", default=0)
     how = "stop at the first run that fails; an allowed loss is no failure"
     search.add_argument("--until-failure", action="store_true", help=how)
     how = "run this YAML plan with every seed, so that only the random delays and timeouts vary"
@@ -318,7 +310,6 @@ def _add_campaign_command(commands: SubParsers) -> None:
     where = "save the results to this .jsonl or .parquet file, or resume from it"
     runs.add_argument("--out", type=Path, metavar="FILE", help=where)
     vocabulary.add_json_option(runs, "print one line of JSON per run, in seed order")
-    keep_abbreviations(parser, "--budget", "--seed", "--release")
     parser.set_defaults(sim_run=_make_lazy_command("campaign_command", "run_campaign"))
 
 
@@ -339,8 +330,6 @@ def _add_explore_command(commands: SubParsers) -> None:
     search = parser.add_argument_group("the search")
     how = "with --start, allow at least 20m, because shrinking a failure takes about 10m (default: until interrupted)"
     vocabulary.add_budget_option(search, how)
-    parse_minutes = make_count_parser(MINUTES_MAX)
-    vocabulary.add_former_option(search, "--minutes", dest="budget", type=lambda word: 60 * parse_minutes(word))
     how = "play this many plans, and then finish investigating their failures"
     search.add_argument("--runs", type=make_count_parser(INT64_MAX), metavar="N", help=how)
     how = "the seed for generating plans (default: the current time); with --start, timing decides how they end"
@@ -368,7 +357,6 @@ def _add_explore_command(commands: SubParsers) -> None:
         "how to start a server to compare with; only the failures that it does not share count (not with --upgrade-to)"
     )
     _add_real_server_options(parser).add_argument("--control", metavar="COMMAND", help=how)
-    keep_abbreviations(parser, "--budget", "--control")
     parser.set_defaults(sim_run=_make_lazy_command("explore_command", "run_exploration"))
 
 
@@ -420,7 +408,7 @@ def _add_verbose_option(options: Options) -> None:
 def _add_release_option(options: Options, does: str = "") -> None:
     does = does or "make the servers imitate this nats-server release, or `safe` for refjs itself"
     text = f"{does}; the simulator has {join_with_and(_RELEASES)}, and a line such as 2.12 selects the last of these"
-    vocabulary.add_release_option(options, text, former="--profile", dest="profile", parse=_parse_release)
+    vocabulary.add_release_option(options, text, dest="profile", parse=_parse_release)
 
 
 def _parse_release(text: str) -> Release:

@@ -12,7 +12,7 @@ from typing import Final, TypeGuard, get_args
 import msgspec
 from msgspec import inspect
 
-from sim.commands.command import JOBS_MAX, MINUTES_MAX, SEEDS_MAX
+from sim.commands.command import JOBS_MAX, SEEDS_MAX
 from sim.faults import Fault
 from sim.limits import INT64_MAX, PATTERNS, REPEATS_MAX
 from sim.plans.actions import Action
@@ -63,7 +63,7 @@ _LIMITS: Final = f"""
 not bound the running time: a plan that simulates a year, or a thousand servers, takes hours to run.
 
 On the command line, `--seeds` is at most {SEEDS_MAX:,}, `--jobs` at most {JOBS_MAX:,} and `--budget` at most
-{MINUTES_MAX:,} minutes. Seeds that are written to Parquet must fit in a signed 64-bit integer.
+365 days. Seeds that are written to Parquet must fit in a signed 64-bit integer.
 
 | valid values | fields |
 | --- | --- |

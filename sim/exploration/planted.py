@@ -2,12 +2,11 @@
 
 All mutants that have not been killed yet are applied at the same time. If a run fails, the set of mutants is bisected
 to find the mutant that caused the failure. A mutant is killed if a plan fails with that mutant alone and passes on the
-unmutated build. ``python -m sim.exploration.planted`` is an alias for ``python -m sim.mutants --against explore``.
+unmutated build.
 """
 
 from __future__ import annotations
 
-import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
@@ -33,7 +32,7 @@ from sim.exploration.search import (
     shrink_plan,
 )
 from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
-from sim.mutants.runner import TIMEOUT, Result, Target, append_results, main, read_results
+from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.plans.plan import Plan, in_words
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.shrinking import NothingToShrinkError
@@ -113,7 +112,3 @@ def _run_with_mutants(mutants: Sequence[Mutant], plan: Plan) -> Execution:
     with suppress(TimeLimitError), apply_mutants(*mutants), cpu_time_limit(_RUN_SECONDS_MAX):
         return run_plan_with_coverage(plan)
     return Execution(plan, Kind.STUCK, finding=f"the run {TIMEOUT}")
-
-
-if __name__ == "__main__":
-    raise SystemExit(main(["--against", "explore", *sys.argv[1:]]))

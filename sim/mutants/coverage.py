@@ -1,4 +1,4 @@
-"""``python -m sim.mutants --reach``: count how often each scenario triggers and kills each mutant.
+"""``python -m sim.mutants --against reach``: count how often each scenario triggers and kills each mutant.
 
 Simulation runs are deterministic, so a mutant had no effect on a run if the history is the same with and without the
 mutant. A mutant can affect a run only if the run executes the mutated code. Each run is therefore repeated only with

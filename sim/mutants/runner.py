@@ -105,13 +105,12 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _parse_arguments(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
-    parser = ArgumentParser(prog="python -m sim.mutants", add_help=False, conflict_handler="resolve")
+    parser = ArgumentParser(
+        prog="python -m sim.mutants", add_help=False, allow_abbrev=False, conflict_handler="resolve"
+    )
     add = parser.add_argument
     add("--against", choices=_TARGETS, default="sim", help="how to test the mutants (default sim)")
-    add("--reach", dest="against", action="store_const", const="reach", help="the same as --against reach")
-    parser.allow_abbrev = False
     name = parser.parse_known_args(argv)[0].against
-    parser.allow_abbrev = True
     try:
         target: Target = resolve_name(_TARGETS[name])()
     except ModuleNotFoundError as error:

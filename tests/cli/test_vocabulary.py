@@ -1,4 +1,4 @@
-"""Every command spells the shared concepts in the same way, and the spellings of earlier releases still work."""
+"""Every command spells the shared concepts in the same way."""
 
 from __future__ import annotations
 
@@ -100,26 +100,31 @@ def test_help_of_every_command_has_exit_codes_and_no_former_spelling() -> None:
 
 
 @pytest.mark.parametrize(
-    ("former", "current"),
+    ("one", "other"),
     [
-        ("sim campaign chaos --first 7 --profile nats-2.12.1", "sim campaign chaos --seed 7 --release 2.12"),
-        ("sim app a.py --first 7 --profile nats-2.15", "sim app a.py --seed 7 --release 2.15.4"),
-        ("sim run chaos --profile nats-2.10.22", "sim run chaos --release 2.10"),
-        ("sim explore --minutes 90", "sim explore --budget 1h30m"),
-        ("conform run nats://h --as 2.12.1", "conform run -s nats://h --release nats-2.12.1"),
+        ("sim campaign chaos --release nats-2.12.1", "sim campaign chaos --release 2.12"),
+        ("sim app a.py --release nats-2.15", "sim app a.py --release 2.15.4"),
+        ("sim run chaos --release nats-2.10.22", "sim run chaos --release 2.10"),
+        ("sim explore --budget 90m", "sim explore --budget 1h30m"),
+        ("conform run nats://h --release 2.12.1", "conform run -s nats://h --release nats-2.12.1"),
         ("conform run nats://h --json -", "conform run --json nats://h"),
-        ("conform hunt nats://h --as 2.12", "conform hunt --server nats://h --release v2.12"),
-        ("conform trace f --against nats://h --restarts x", "conform trace f -s nats://h --start x"),
-        ("conform client --nats-server 'a b'", "conform client --start \"'a b' -c {config}\""),
+        ("conform hunt nats://h --release 2.12", "conform hunt --server nats://h --release v2.12"),
         ("explain nats://h", "explain -s nats://h"),
-        ("oracle --as 2.12.8", "oracle --release nats-2.12.8"),
-        ("ctl --url nats://h --server s1 status", "ctl --server nats://h status --server s1"),
-        ("ctl create --profile nats-2.15", "ctl create --release 2.15"),
+        ("oracle --release 2.12.8", "oracle --release nats-2.12.8"),
+        ("ctl -s nats://h --server s1 status", "ctl --server nats://h status --server s1"),
+        ("ctl create --release nats-2.15", "ctl create --release 2.15"),
     ],
 )
-def test_former_and_current_spellings_mean_the_same(former: str, current: str) -> None:
+def test_two_ways_to_write_a_value_mean_the_same(one: str, other: str) -> None:
     """Both command lines give the same arguments."""
-    assert parse(former) == parse(current)
+    assert parse(one) == parse(other)
+
+
+def test_no_command_accepts_an_abbreviation_or_has_a_hidden_option() -> None:
+    """An option has only the spelling that the help shows, so a new option cannot change a command line's meaning."""
+    for name, parser in PARSERS.items():
+        assert not (name and parser.allow_abbrev), name
+        assert [action.dest for action in parser._actions if action.help == argparse.SUPPRESS] == [], name
 
 
 def test_ctl_tells_the_id_of_a_test_server_from_a_url() -> None:

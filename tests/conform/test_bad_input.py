@@ -161,7 +161,7 @@ def test_a_hunt_reports_neither_secrets_nor_control_characters(
         ["run", "--start", f"no-such-server --pass 'a {SECRET}"],
         ["run", "--start", f"{shlex.quote(sys.executable)} -c 'import sys; print(sys.argv)' {{port}} --auth {SECRET}"],
         ["hunt", f"nats://u:{SECRET}@127.0.0.1:x"],
-        ["trace", "--streams", "1", "--against", f"nats://u:{SECRET}@127.0.0.1:x"],
+        ["trace", "--streams", "1", "--server", f"nats://u:{SECRET}@127.0.0.1:x"],
     ],
     ids=lambda words: " ".join(words)[-50:],
 )

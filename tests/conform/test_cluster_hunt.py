@@ -206,7 +206,7 @@ def test_clustering_hunt_runs_without_internal_errors(tmp_path: Path, capsys: py
     assert json.loads(report.read_text())["internal_errors"] == []
 
 
-@pytest.mark.parametrize("command", ["conform trace --against nats://127.0.0.1:1", "sim run --trace"])
+@pytest.mark.parametrize("command", ["conform trace --server nats://127.0.0.1:1", "sim run --trace"])
 def test_command_for_one_server_refuses_a_trace_that_operates_a_cluster(command: str, tmp_path: Path) -> None:
     """The command would otherwise skip those steps, or fail with an internal error."""
     (path := tmp_path / "trace.json").write_text('{"end": 1, "steps": [{"do": "cluster", "at": 0}]}')

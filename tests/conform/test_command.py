@@ -230,7 +230,7 @@ def test_list_option_prints_vectors_without_a_server(capsys: pytest.CaptureFixtu
 
 def test_list_option_rejects_an_unknown_release(capsys: pytest.CaptureFixture[str]) -> None:
     """The release selects the generated vectors, so ``--list`` checks it as a run does."""
-    assert main(["conform", "run", "--list", "--as", "latest", "--requirement", "STR-DUP-003"]) == 2
+    assert main(["conform", "run", "--list", "--release", "latest", "--requirement", "STR-DUP-003"]) == 2
     assert "Unknown release latest" in capsys.readouterr().err
 
 

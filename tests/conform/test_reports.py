@@ -401,7 +401,7 @@ def test_vectors_are_not_run_after_the_server_disappears(capsys: pytest.CaptureF
 
         url = f"nats://127.0.0.1:{listener.getsockname()[1]}"
         threading.Thread(target=greet_until_the_first_vector, daemon=True).start()
-        assert main(["conform", "run", url, "--as", "2.15", "--vector", "ERR-*/[0-9]", "--jobs", "1"]) == 3
+        assert main(["conform", "run", url, "--release", "2.15", "--vector", "ERR-*/[0-9]", "--jobs", "1"]) == 3
     said = capsys.readouterr()
     assert f"vectors did not run. {CANNOT_CONNECT} 127.0.0.1" in said.err
     assert "DEVIATION" not in said.out

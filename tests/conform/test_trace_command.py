@@ -58,7 +58,7 @@ def _wrong_purge(played: Trace, _speed: int) -> Finding | None:
 
 
 def _run(*words: object) -> int:
-    return main(["conform", "trace", *map(str, words), "--against", URL])
+    return main(["conform", "trace", *map(str, words), "--server", URL])
 
 
 def _read(path: Path) -> Any:  # noqa: ANN401 (JSON)

@@ -244,7 +244,7 @@ def running(*words: str) -> Iterator[subprocess.Popen[bytes]]:
 
 def test_command_answers_each_line_without_buffering() -> None:
     """Each line, even an overlong one, is answered before the next is written. The command exits at end of input."""
-    with running("--as", "2.12.8") as process:
+    with running("--release", "2.12.8") as process:
         assert process.stdin is not None
         assert process.stdout is not None
         questions = (b'{"op":"open"}', b"nonsense", b" " * (SIZE_MAX + 5), b'{"op":"pub","subject":"a","on":"d"}')
@@ -276,7 +276,7 @@ def test_ctrl_c_exits_without_a_traceback() -> None:
 
 def test_unknown_release_is_rejected() -> None:
     """The command rejects a release that has no profile with a one-line error."""
-    with running("--as", "3.0.0") as process:
+    with running("--release", "3.0.0") as process:
         _, err = process.communicate()
     assert process.returncode == 2
     assert err.startswith(b"refjs oracle: there is no profile for release '3.0.0': known are ")

@@ -150,11 +150,11 @@ def test_a_history_that_is_cut_off_is_refused(tmp_path: Path, capsys: pytest.Cap
     """The missing lines may hold the evidence of a loss; a simulated run that aborted is not cut off."""
     path = saved(tmp_path, "\n".join(EXAMPLE.splitlines()[:7]))
 
-    assert main(["sim", "judge", str(path)]) == 2
+    assert main(["sim", "check", str(path)]) == 2
     assert "is cut off: it has no `ended` record" in capsys.readouterr().err
-    assert main(["sim", "judge", str(path), "--partial"]) == 0
+    assert main(["sim", "check", str(path), "--partial"]) == 0
     History(records=[Began("x", 0, ("n1",), ()), Failed(1, "time", ("stuck",))]).save(path)
-    assert main(["sim", "judge", str(path)]) == 5
+    assert main(["sim", "check", str(path)]) == 5
 
 
 def test_control_characters_and_markup_in_a_history_are_escaped(
@@ -166,10 +166,10 @@ def test_control_characters_and_markup_in_a_history_are_escaped(
     picture, report, other = tmp_path / "run.svg", tmp_path / "run.html", tmp_path / "other.jsonl"
     other.write_text(text)
 
-    assert main(["sim", "judge", str(path), "-v", "--story", "--picture", str(picture), "--report", str(report)]) == 3
+    assert main(["sim", "check", str(path), "-v", "--story", "--picture", str(picture), "--report", str(report)]) == 3
     assert main(["sim", "diff", str(path), str(other)]) == 1
-    assert main(["sim", "judge", str(saved(tmp_path, '{"type": "\\u001b\\n"}'))]) == 2
-    assert main(["sim", "judge", "\x1b\n"]) == 2
+    assert main(["sim", "check", str(saved(tmp_path, '{"type": "\\u001b\\n"}'))]) == 2
+    assert main(["sim", "check", "\x1b\n"]) == 2
 
     out, err = capsys.readouterr()
     assert "\\x1b[2J[/x]\\npassed: all" in out
@@ -184,8 +184,8 @@ def test_control_characters_and_markup_in_a_history_are_escaped(
     [
         ("campaign raft_group --seeds 10000000000", "from 1 to 10,000,000"),
         ("campaign raft_group --jobs 10000000000", "from 1 to 1,024"),
-        (f"explore --minutes {10**400}", "from 1 to 525,600"),
-        (f"campaign raft_group --first {2**63} --out runs.parquet", "Parquet stores seeds as signed 64-bit integers"),
+        (f"explore --budget {10**400}m", "at most 8760h"),
+        (f"campaign raft_group --seed {2**63} --out runs.parquet", "Parquet stores seeds as signed 64-bit integers"),
         ("campaign raft_group --scheduler tcp://me:secret@127.0.0.1:1", "cannot contain a user name or password"),
     ],
     ids=["seeds", "jobs", "minutes", "first", "scheduler"],

@@ -44,7 +44,7 @@ def test_campaign_resumes_and_runs_only_missing_seeds(tmp_path: Path, capsys: py
 
 def test_until_failure_stops_at_the_first_failing_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """With ``--until-failure``, a campaign continues until a run fails. Repeating it runs nothing new."""
-    words = ["sim", "campaign", "power_failure", "--profile", "nats-2.15", "--until-failure", "--jobs", "1", "--json"]
+    words = ["sim", "campaign", "power_failure", "--release", "nats-2.15", "--until-failure", "--jobs", "1", "--json"]
     assert [main([*words, "--out", str(tmp_path / "runs.jsonl")]) for _ in range(2)] == [3, 3]
 
     first, again = capsys.readouterr().out.splitlines()
@@ -89,8 +89,8 @@ def test_longest_client_wait_and_leaderless_time_come_from_the_history() -> None
 def test_results_of_different_profiles_share_one_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Each row names its release profile, and a run is skipped only if it has a row with the same profile."""
     out = tmp_path / "runs.jsonl"
-    usual = ["sim", "campaign", "power_failure", "--first", "4", "--seeds", "1", "--jobs", "1", "--out", str(out)]
-    other = [*usual, "--profile", "nats-2.15"]
+    usual = ["sim", "campaign", "power_failure", "--seed", "4", "--seeds", "1", "--jobs", "1", "--out", str(out)]
+    other = [*usual, "--release", "nats-2.15"]
 
     assert [main([*words, "--json"]) for words in (usual, other, other)] == [0, 3, 3]
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
@@ -131,7 +131,7 @@ def end(out: Path, words: list[str], *signals: signal.Signals) -> tuple[int, str
 def test_interrupt_keeps_finished_runs_and_prints_resume_command(tmp_path: Path) -> None:
     """After Ctrl-C, every finished run is in the file, and the command that resumes the campaign is printed."""
     out = tmp_path / "runs.jsonl"
-    words = ["--seeds", "100000", "--jobs", "1", "--profile", "nats-2.15"]
+    words = ["--seeds", "100000", "--jobs", "1", "--release", "nats-2.15"]
     code, reported = end(out, words, signal.SIGINT)
 
     kept = len(out.read_text().splitlines())

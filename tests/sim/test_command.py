@@ -68,7 +68,7 @@ def test_run_saves_its_history_plan_and_picture(
     assert parse_plan(plan.read_text()).faults == QUICK.faults
     assert "<svg" in picture.read_text()
 
-    assert main(["sim", "judge", str(history), "--json"]) == 0
+    assert main(["sim", "check", str(history), "--json"]) == 0
     again = {verdict["id"]: verdict for verdict in json.loads(capsys.readouterr().out)["properties"]}
     assert [again[verdict["id"]] for verdict in reported["properties"]] == reported["properties"]
 
@@ -96,12 +96,12 @@ def test_history_with_a_safety_violation_exits_three(tmp_path: Path, quick: Path
     doctored = [line.replace('"p1-3"', '"p9-9"') if '"observed"' in line else line for line in lines]
     path.write_text("\n".join(doctored))
 
-    assert main(["sim", "judge", str(path)]) == 3
+    assert main(["sim", "check", str(path)]) == 3
 
 
 def test_a_campaign_reports_each_seed(capsys: pytest.CaptureFixture[str]) -> None:
     """A campaign prints a line for each run, in the order of the seeds, whatever the number of processes."""
-    assert main(["sim", "campaign", "raft_group", "--seeds", "3", "--first", "7", "--jobs", "2", "--json"]) == 0
+    assert main(["sim", "campaign", "raft_group", "--seeds", "3", "--seed", "7", "--jobs", "2", "--json"]) == 0
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
 
     assert [(row["seed"], row["kind"]) for row in rows] == [(7, "ok"), (8, "ok"), (9, "ok")]
@@ -115,7 +115,7 @@ def test_a_campaign_reports_each_seed(capsys: pytest.CaptureFixture[str]) -> Non
         (["run", "raft_group", "--report", "run.png"], "--report writes HTML; use --picture for a .png file"),
         (["run", "raft_group", "--picture", "run.txt"], "must end in one of .png, .svg, .pdf, not '.txt'"),
         (["run", "raft_group", "--plan", "/nowhere.json"], "cannot read the plan /nowhere.json: No such file"),
-        (["judge", "/nowhere.jsonl"], "/nowhere.jsonl: No such file"),
+        (["check", "/nowhere.jsonl"], "/nowhere.jsonl: No such file"),
         (
             ["run", "raft_group", "--history", "one", "--report", "./one"],
             "--history and --report name the same file, one",
@@ -143,7 +143,7 @@ def test_full_disk_gets_a_one_line_error(quick: Path, capsys: pytest.CaptureFixt
 
 def test_plan_passed_as_a_history_is_refused(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The error says that the file is a plan and not a history."""
-    assert f"{quick} is a plan, not a history; use `refjs sim replay`" in refusal(capsys, "judge", str(quick))
+    assert f"{quick} is a plan, not a history; use `refjs sim replay`" in refusal(capsys, "check", str(quick))
 
 
 def test_a_bad_number_of_seeds_is_refused(capsys: pytest.CaptureFixture[str]) -> None:

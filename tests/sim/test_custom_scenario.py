@@ -40,8 +40,8 @@ def test_guide_example_violates_only_its_custom_property(mine: Path, capsys: pyt
     assert "took too long" in broken["answered_soon"][0]
 
     assert main(["sim", "replay", "plan.yaml"]) == 0
-    assert main(["sim", "judge", "run.jsonl"]) == 0, "a history does not run the file that it names"
-    assert main(["sim", "judge", "run.jsonl", "--scenario", "mine.py:crash"]) == 3
+    assert main(["sim", "check", "run.jsonl"]) == 0, "a history does not run the file that it names"
+    assert main(["sim", "check", "run.jsonl", "--scenario", "mine.py:crash"]) == 3
     assert mine.exists()
 
 

@@ -36,7 +36,7 @@ def test_example_history_is_flagged_for_lost_messages(tmp_path: Path, capsys: py
     done = subprocess.run([sys.executable, "-c", seeded], capture_output=True, text=True, check=True)
     (tmp_path / "list.jsonl").write_text(done.stdout)
 
-    assert main(["sim", "judge", str(tmp_path / "list.jsonl")]) == 3
+    assert main(["sim", "check", str(tmp_path / "list.jsonl")]) == 3
     assert "of p1 are lost on every server" in capsys.readouterr().out
 
 
@@ -80,5 +80,5 @@ def test_a_history_that_contradicts_itself_is_refused(
     path = tmp_path / "history.jsonl"
     path.write_text("".join(f"{line}\n" for line in lines))
 
-    assert main(["sim", "judge", str(path)]) == 2
+    assert main(["sim", "check", str(path)]) == 2
     assert capsys.readouterr().err == f"refjs sim: {path}{says}\n"

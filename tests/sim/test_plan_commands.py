@@ -87,7 +87,7 @@ def test_a_saved_history_gets_the_verdict_of_its_run(
     path.write_text(plan)
 
     assert main(["sim", "run", "--plan", str(path), "--history", str(history), "--json"]) == code
-    assert main(["sim", "judge", str(history), "--json"]) == code
+    assert main(["sim", "check", str(history), "--json"]) == code
     ran, checked = (json.loads(line) for line in capsys.readouterr().out.splitlines())
     assert checked["properties"] == ran["properties"]
 
@@ -118,10 +118,10 @@ def test_saved_run_replays_identically_unless_its_plan_is_edited(
 
 @pytest.mark.long
 def test_shrink_keeps_the_release_profile(capsys: pytest.CaptureFixture[str]) -> None:
-    """``shrink --profile`` finds the failure of a release, and the shrunk plan names that release."""
+    """``shrink --release`` finds the failure of a release, and the shrunk plan names that release."""
     words = ["sim", "shrink", "power_failure", "--seed", "4"]
     assert main(words) == 2
-    assert main([*words, "--profile", "nats-2.15", "--json"]) == 3
+    assert main([*words, "--release", "nats-2.15", "--json"]) == 3
     assert json.loads(capsys.readouterr().out)["plan"]["setup"]["profile"] == "nats-2.15"
 
 
@@ -213,7 +213,7 @@ def test_shrink_skips_candidates_that_are_invalid_plans(lost: Path) -> None:
     assert last.best is failing
 
 
-@pytest.mark.parametrize("command", ["judge", "replay", "shrink", "diff"])
+@pytest.mark.parametrize("command", ["check", "replay", "shrink", "diff"])
 def test_history_from_another_version_gets_a_clear_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str
 ) -> None:

@@ -45,9 +45,9 @@ def test_stream_survives_a_rolling_upgrade(seed: int) -> None:
 
 
 def test_profile_option_runs_a_scenario_under_another_release(capsys: pytest.CaptureFixture[str]) -> None:
-    """``--profile`` changes the release's rules, and nothing else that the seed determines."""
+    """``--release`` changes the release's rules, and nothing else that the seed determines."""
     usual = ["sim", "run", "power_failure", "--seed", "4", "--json"]
-    codes = [main(usual), main([*usual, "--profile", "nats-2.15"])]
+    codes = [main(usual), main([*usual, "--release", "nats-2.15"])]
     verdicts = [msgspec.json.decode(line)["verdict"] for line in capsys.readouterr().out.splitlines()]
 
     assert codes == [0, 3]

@@ -4,13 +4,12 @@ Each mutant runs against the tests that cover its line, quickest first, until on
 mutants are listed with their reasons in ``equivalent_mutants.txt`` and are not counted.
 
 The tests are collected once, and each mutant runs in a forked process.  Results are saved in ``build/mutants`` and
-reused until the function or the tests change.  ``python -m tests.tools.mutants`` is an alias.
+reused until the function or the tests change.
 """
 
 from __future__ import annotations
 
 import os
-import sys
 from argparse import ArgumentParser, Namespace
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -22,7 +21,7 @@ import pytest
 from sim.bad_input import BadInputError
 from sim.mutants.operators import generate_module_mutants
 from sim.mutants.patch import Mutant
-from sim.mutants.runner import Result, Target, main
+from sim.mutants.runner import Result, Target
 from tests.tools.mutant_runs import Runner
 
 CENTRAL: Final = (
@@ -146,7 +145,3 @@ def _is_near(module: str, path: Path) -> bool:
 def _free_processors() -> int:
     """Return 2 if the machine is idle and has several processors, and 1 otherwise."""
     return 2 if (os.cpu_count() or 1) > 1 and os.getloadavg()[0] < 1 else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main(["--against", "tests", *sys.argv[1:]]))

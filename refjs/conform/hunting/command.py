@@ -74,7 +74,7 @@ def add_parser(subparsers: SubParsers) -> None:
     server = parser.add_argument_group("the server")
     vocabulary.add_server_option_and_argument(server, URL_HELP)
     add_start_and_control_flags(server)
-    vocabulary.add_release_option(server, RELEASE_HELP, former="--as")
+    vocabulary.add_release_option(server, RELEASE_HELP)
     search = parser.add_argument_group("the search")
     vocabulary.add_budget_option(search, f"at most {MAX_HOURS}h (default: 10m)", default=600.0, most_hours=MAX_HOURS)
     seed = bounded_int_parser(-MAX_SEED, MAX_SEED)
@@ -82,7 +82,6 @@ def add_parser(subparsers: SubParsers) -> None:
     search.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
     add_report_flags(parser)
     add_target_and_scorecard_flags(parser)
-    vocabulary.keep_abbreviations(parser, "--server", "--release", "--strict", "--control")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:

@@ -93,11 +93,11 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
         description="Check a NATS server for one bug.",
         epilog=format_exit_codes(_EXIT_CODES),
         formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
     )
     vocabulary.add_server_option_and_argument(parser, f"the server's address (default: {_DEFAULT_URL})")
     vocabulary.add_start_option(parser, "start the server with COMMAND, as in refjs conform run")
     parser.add_argument("--control", metavar="COMMAND", help="also start a good server, and compare repeated plays")
-    vocabulary.keep_abbreviations(parser, "--server")
     args = parser.parse_args(arguments)
     url = args.url or (None if args.start else _DEFAULT_URL)
     try:

@@ -38,7 +38,6 @@ DIFFERENT: Final = 1
 INTERRUPTED: Final = 4
 
 _MAX_TRACES: Final = 1_000_000
-_MAX_JOBS: Final = 64
 _SHRUNK: Final = 5
 """The maximum number of distinct differences whose traces are minimised.
 
@@ -75,8 +74,8 @@ def add_parser(subparsers: SubParsers) -> None:
     does = "play the same traces on refjs and on a server, and compare the replies"
     parser = add_command(subparsers, "trace", does, about=_ABOUT, examples=_EXAMPLES, exit_codes=_EXIT_CODES)
     server = parser.add_argument_group("the server")
-    vocabulary.add_server_option(server, "the server: nats://[user:password@]host:port", former="--against")
-    vocabulary.add_start_option(server, _START_HELP, former="--restarts")
+    vocabulary.add_server_option(server, "the server: nats://[user:password@]host:port")
+    vocabulary.add_start_option(server, _START_HELP)
     traces = parser.add_argument_group("the traces", f"A run has at most {_MAX_TRACES:,} traces.")
     add, count = traces.add_mutually_exclusive_group().add_argument, bounded_int_parser(0, _MAX_TRACES)
     add("file", nargs="?", type=Path, metavar="FILE", help="replay a trace that an earlier run printed")
@@ -90,12 +89,10 @@ def add_parser(subparsers: SubParsers) -> None:
     vocabulary.add_seed_option(traces, what, default=1, parse=bounded_int_parser(-MAX_SEED, MAX_SEED))
     what = "save progress in FILE; the same command then resumes the run, and retries the traces that differed"
     traces.add_argument("--state", type=Path, metavar="FILE", help=what)
-    vocabulary.add_former_option(traces, "--jobs", type=bounded_int_parser(1, _MAX_JOBS))  # It has no effect.
     output = parser.add_argument_group("output")
     vocabulary.add_json_or_file_option(output, _SUMMARY)
     what = f"print differences without shrinking them (default: shrink the {_SHRUNK} most frequent kinds)"
     output.add_argument("--no-shrink", action="store_true", help=what)
-    vocabulary.keep_abbreviations(parser, "--server", "--start", "--budget")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:

@@ -133,7 +133,7 @@ def test_random_traces_with_restarts_show_only_the_known_differences(nats_server
     with RealServer(binary=nats_server_binary) as server:
         url = server.url  # The port is free again after this block.
     command = f"{nats_server_binary} -js -sd {tmp_path} -p {server.port}"
-    words = ["conform", "trace", "--consumers", "20", "--seed", "1", "--restarts", command, "--against", url]
+    words = ["conform", "trace", "--consumers", "20", "--seed", "1", "--start", command, "--server", url]
     summary = tmp_path / "summary.json"
     with mask_restart_bugs():
         code = main([*words, "--no-shrink", "--json", str(summary)])

@@ -1,7 +1,7 @@
 """refjs and nats-server behave the same in random traces of the stream API.
 
 Environment: ``REFJS_STREAM_TRACES`` is the number of stored traces to run (default 100). To run new traces, use ``refjs
-conform trace --streams 20000 --state run.json --against URL``.
+conform trace --streams 20000 --state run.json --server URL``.
 """
 
 from __future__ import annotations

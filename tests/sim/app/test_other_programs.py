@@ -240,7 +240,7 @@ def test_reduced_faults_raise_the_same_exception_as_their_seed(
             await js.publish("S", timeout=0.1)
             raise KeyError
     """
-    seed = [application(tmp_path, CONNECT + textwrap.dedent(body)), "--first", "1", "--seeds", "1"]
+    seed = [application(tmp_path, CONNECT + textwrap.dedent(body)), "--seed", "1", "--seeds", "1"]
     [remark] = command(capsys, *seed, "--only-assertions")[1]["remarks"]
     assert command(capsys, *seed)[1]["timeline"][-1].endswith(remark.removeprefix("main raised "))
 

@@ -171,7 +171,7 @@ def test_example_plans_run_unchanged_on_real_servers(path: Path) -> None:
         (["leader_crash", "--start", "sh"], "must contain {config}"),
         (["leader_crash", "--start", "sh '{config}"], "not a valid command line"),
         (["leader_crash", "--start", "./no-such-server {config}"], "missing or not executable"),
-        (["leader_crash", "--start", "sh {config}", "--profile", "safe"], "only to simulated servers"),
+        (["leader_crash", "--start", "sh {config}", "--release", "safe"], "only to simulated servers"),
         (["leader_crash", "--start", "sh {config}", "--config", "no-such.conf"], "cannot read the configuration"),
         (["leader_crash", "--start", "sh {config}", "--upgrade-to", "sh {config}"], "needs a plan with an `upgrade`"),
         (["leader_crash", "--start", "sh {config}", "--keep", str(ROOT)], "is not empty"),

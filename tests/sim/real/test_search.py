@@ -191,7 +191,7 @@ def test_search_with_unusable_options_exits_with_code_2(
 def test_search_reports_servers_that_forget_their_stores(nats_server_binary: Path, tmp_path: Path) -> None:
     """A wrapper that deletes the store at each start causes a safety finding with a report and a script."""
     start = shlex.join(["sh", "-c", f'rm -rf "${{0%.conf}}"; exec {nats_server_binary} -c "$0"', "{config}"])
-    options = ["--start", start, "--minutes", "3", "--seed", "1", "--jobs", "8", "--out", str(tmp_path), "--json"]
+    options = ["--start", start, "--budget", "3m", "--seed", "1", "--jobs", "8", "--out", str(tmp_path), "--json"]
 
     done = subprocess.run([sys.executable, "-m", "refjs", "sim", "explore", *options], capture_output=True, check=False)
 
