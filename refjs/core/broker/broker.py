@@ -349,6 +349,7 @@ class Broker:
         if self.jetstream is not None:
             self.accounts.remove_watcher(self.jetstream)
             self._sync_and_release_messages()
+            self.engine.logs.end()  # A paused log would go on writing its checkpoint.
             self.jetstream = None
         options = self.options
         options.jetstream, self._has_disk = event.disk is not None, _needs_fsync(event.disk)

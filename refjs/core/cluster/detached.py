@@ -223,7 +223,6 @@ class DetachedMember:
         )
         assert self.broker.jetstream is not None, "a server with a store must have JetStream"
         self.broker.engine.cluster_view.rules = read_stored_rules(logs.cluster.groups[META])  # It may rejoin.
-        self.broker.engine.cluster_view.rules = read_stored_rules(logs.cluster.groups[META])  # It may rejoin.
         logs.record_served_streams(self.broker.jetstream)
         self._run_until_idle(now)
 

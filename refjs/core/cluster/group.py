@@ -25,6 +25,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq, ServerId
 
 E = TypeVar("E")
@@ -456,16 +457,14 @@ class GroupLog(Log[E], Generic[E]):
     def take_snapshot_to_restore(self) -> bytes | None:
         return self._group.pop_pending_snapshot()
 
-    def erase(self, message: StoredMessage) -> None:
+    def erase(self, message: StoredMessage) -> Steps[None]:
+        yield from self.pause.encode_ahead()  # The erasure begins with a snapshot.
         group = self._group
         group.erased.append(message)
         group.confirms_erasure |= group.raft.leads() and self._terms[0][1] == group.raft.term
 
     def has_unerased_messages(self) -> bool:
         return len(self._group.erased) > 0
-
-    def erasure_takes_checkpoint(self, message: StoredMessage) -> bool:
-        return True
 
     def set_paused(self, *, is_paused: bool) -> None:
         self._group.is_paused = is_paused

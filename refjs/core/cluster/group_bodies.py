@@ -42,6 +42,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import Compression
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.steps import finish
 from refjs.core.types.units import Seq
 
 _INDEX_MARK: Final = b"\xff" * 10
@@ -195,7 +196,7 @@ class GroupBodies(BodyStore):
         self._remove_old_checkpoints()
         if self._log is not None:
             self._log.remove_damaged_copy()
-        erase_stray_records(store, self.stream_bodies)
+        finish(erase_stray_records(store, self.stream_bodies))
 
     def clone_store_from_snapshot(self, state: bytes, profile: Profile) -> MessageStore:
         """Return a second store with the messages of ``state``, the latest snapshot. Only one of them may change."""

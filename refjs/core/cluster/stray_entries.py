@@ -6,6 +6,8 @@ message, its other messages must first be copied elsewhere.
 
 from __future__ import annotations
 
+from itertools import chain
+
 from refjs.core.raft.encoding import decode_entry
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.locations import count_messages
@@ -24,7 +26,7 @@ def find_messages_to_move(store: MessageStore, segments: Segments) -> dict[Seq, 
     entries, found = dict[int, dict[Seq, int]](), dict[Seq, int]()
     for number, first, last in segments.usage.stray_record_ranges():
         begin = segments.usage.raft_log_offset_and_salt(number)[0]
-        for seq, location, size in store.pages.rows_in_segment(number) if begin else ():
+        for seq, location, size in chain.from_iterable(store.pages.scan_segment(number)) if begin else ():
             if first <= offset_in_file(location, begin) <= last:
                 entries.setdefault(location - location % ENTRY_MAX, {})[seq] = size
     for location, sizes in entries.items():

@@ -393,6 +393,8 @@ class LocalLogs(Logs):
 
     def prepare_restart(self) -> None:
         self.flush()
+        for log in self._streams.values():
+            log.write()  # A paused log may be in the middle of a checkpoint.
         for _ in range(2):  # The second checkpoint stands in for the first, and must not become durable before it.
             due = [log for log in self._streams.values() if not log.is_checkpointed()]
             if due:

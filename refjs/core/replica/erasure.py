@@ -8,12 +8,21 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
+from itertools import pairwise
+from typing import Final
+
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.erasure import erase_unused_records_in_range
 from refjs.core.storage.log_segments import IN_ENTRY, offset_in_file
+from refjs.core.stream.search import PAGE_WORK
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import Steps, sort_in_steps
+
+_RECORDS: Final = 1024
+"""The number of records in use between which one step overwrites the gaps."""
 
 
 def mark_for_erasure(bodies: StreamBodies, message: StoredMessage) -> bool:
@@ -35,7 +44,7 @@ def mark_for_erasure(bodies: StreamBodies, message: StoredMessage) -> bool:
     return is_single
 
 
-def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
+def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> Steps[None]:
     """Overwrite the stray records in all completed segments, and fsync.
 
     The newest checkpoint must be durable. If it was written for this erasure, the unused segments are deleted too.
@@ -51,9 +60,11 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
                 if expanded:
                     bodies.compress_whole_segment(expanded)
                 expanded = number
-            erase_unused_records_in_range(
-                segments, number, (first, last), _find_live_record_offsets(store, bodies, number)
-            )
+            live = yield from _find_live_record_offsets(store, bodies, number)
+            bounds = [first, *live[bisect_right(live, first) : bisect_left(live, last)][_RECORDS::_RECORDS], last]
+            for strays in pairwise(bounds):
+                erase_unused_records_in_range(segments, number, strays, live)
+                yield _RECORDS // 4
             segments.usage.clear_stray_record_range(number)
     if is_checkpointed:
         segments.remove_unused()
@@ -63,16 +74,21 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
     segments.usage.is_erasing = False
 
 
-def _find_live_record_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> list[int]:
+def _find_live_record_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> Steps[list[int]]:
     """Return the sorted file offsets of the records in use in the segment ``number``."""
-    pages, live = store.pages, list[tuple[int, int]]()
+    pages, offsets = store.pages, dict[int, None]()
     assert pages is not None
+    begin = bodies.segments.usage.raft_log_offset_and_salt(number)[0]
     # A wrong answer would destroy messages, so the index and the usage counts must agree. If they do not, the search
     # ignores the bounds that say which pages refer to the segment.
     for trusts_bounds in (True, False):
-        rows = pages.rows_in_segment(number, trusts_bounds=trusts_bounds)
-        live = [(location, size) for _, location, size in rows] + pages.page_copies_in_segment(number)
-        if bodies.is_fully_counted(number, [size for _, size in live]):
+        sizes: list[int] = []
+        for rows in pages.scan_segment(number, trusts_bounds=trusts_bounds):
+            offsets.update([(offset_in_file(location, begin), None) for _, location, _ in rows])
+            sizes += [size for _, _, size in rows]
+            yield PAGE_WORK
+        copies = pages.page_copies_in_segment(number)
+        offsets.update([(offset_in_file(location, begin), None) for location, _ in copies])
+        if bodies.is_fully_counted(number, sizes + [size for _, size in copies]):
             break
-    begin = bodies.segments.usage.raft_log_offset_and_salt(number)[0]
-    return sorted({offset_in_file(location, begin) for location, _ in live})
+    return (yield from sort_in_steps(list(offsets)))

@@ -35,9 +35,9 @@ from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.segment_replay import SegmentReplay, set_entry_location
 from refjs.core.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
-from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
+from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.cipher import Cipher
-from refjs.core.storage.disk import Disk
+from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
 from refjs.core.storage.records import Damage
@@ -51,6 +51,7 @@ from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.profile import Profile
+from refjs.core.types.steps import WHOLE_TURN, Steps, finish
 from refjs.core.types.units import Nanos, Seq
 
 SEGMENT_MIN: Final = 3 << 20
@@ -99,9 +100,10 @@ class StreamLog(Log[GroupEntry]):
         "_durable",
         "_emptied_to",
         "_ended",
-        "_erased",
+        "_failure",
         "_fallback_index",
         "_flushed_to",
+        "_has_rolled",
         "_headroom",
         "_is_paused",
         "_is_touched",
@@ -148,8 +150,10 @@ class StreamLog(Log[GroupEntry]):
         """
         self.has_changed_messages = False
         """Whether one of these entries concerns more than the state of a consumer."""
-        self._erased: list[StoredMessage] = []
-        """The messages that must be overwritten before any response is sent."""
+        self._failure: DiskError | None = None
+        """The error that has ended a job, which the next flush raises."""
+        self._has_rolled = False
+        """Whether a checkpoint was begun that ``flush`` has not reported yet."""
         self._checkpoint_size = 0
         self._overhead = 0
         """The size of the newest segment's header, usage counts and second copies of index pages."""
@@ -192,7 +196,7 @@ class StreamLog(Log[GroupEntry]):
             self._checkpoint_size = len(found.checkpoint)
         lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
         is_replay_damaged = SegmentReplay(self.replica, latest, self._queue_log_message).replay_entries(found)
-        self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
+        erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
         self.replica.erased.clear()
         if found.torn_bytes:
             text = f"truncated {found.torn_bytes} bytes at the end of its log, which were damaged or never synced"
@@ -207,8 +211,8 @@ class StreamLog(Log[GroupEntry]):
         is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or is_replay_damaged or lost
         if is_damaged or found.format_5_end or not self._segments.salt:
             self.checkpoint()
-        if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
-            self._erase_deleted_messages()
+        if erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
+            finish(self._erase_deleted_messages(erased))
         pages = self.replica.stream.store.pages
         if pages is not None and pages.damage:  # The disk loses even new writes, so only a later start can help.
             raise LostBodyError(pages.damage)
@@ -286,9 +290,13 @@ class StreamLog(Log[GroupEntry]):
         elif not self.has_changed_messages and self._must_be_durable(entry):
             self.has_promised = self.has_changed_messages = True
         if not self._is_touched:
+            self._request_flush()
+        return index
+
+    def _request_flush(self) -> None:
+        if not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
-        return index
 
     def _must_be_durable(self, entry: GroupEntry) -> bool:
         """Return whether an entry must be fsynced before it is reported. A restart drops some consumers anyway."""
@@ -326,24 +334,13 @@ class StreamLog(Log[GroupEntry]):
     def leads(self) -> bool:
         return not self._ended
 
-    def erase(self, message: StoredMessage) -> None:
-        self._erased.append(message)
-
-    def has_unerased_messages(self) -> bool:
-        return len(self._erased) > 0
-
-    def erasure_takes_checkpoint(self, message: StoredMessage) -> bool:
-        return abs(message.location) >> SEGMENT_SHIFT == self._segments.number or self._may_replay_read_bodies()
-
-    def _may_replay_read_bodies(self) -> bool:
-        stream = self.replica.stream
-        return stream.can_read_or_rewrite_bodies() or stream.config is not self._checkpoint_config
+    def erase(self, message: StoredMessage) -> Steps[None]:
+        yield from self._catch_disk_error(self._erase_deleted_messages([message]))
 
     def set_paused(self, *, is_paused: bool) -> None:
         self._is_paused = is_paused
-        if not is_paused and not self._is_touched:
-            self._is_touched = True
-            self.touched.append(self)
+        if not is_paused:
+            self._request_flush()
 
     # -- writing and compaction ----------------------------------------------------------------------------------
 
@@ -352,10 +349,20 @@ class StreamLog(Log[GroupEntry]):
         self._is_touched = self.has_promised = self.has_changed_messages = False
         if self._ended:
             return False
-        was_paused = self._is_paused  # A checkpoint that becomes due below can pause the log.
-        if was_paused:
+        has_more = False
+        if not self._is_paused and self._failure is None:
+            has_more = self._write_and_maintain()
+        elif not self._segments.is_rolling and self._failure is None:
             self.write()
+        if self._failure is not None:
+            raise self._failure
+        if self._is_paused:
             return False
+        has_rolled, self._has_rolled = self._has_rolled, False
+        return has_rolled or has_more
+
+    def _write_and_maintain(self) -> bool:
+        """Write the proposed entries, and do a step of maintenance. Return whether another step is due."""
         self._append_last_seq_if_needed()
         if self._headroom.is_low or self._reclaimer is not None:
             return self._flush_on_low_space()
@@ -367,24 +374,35 @@ class StreamLog(Log[GroupEntry]):
         if self._sparse:
             self._compact_segment(min(max(entries, _MOVED_MIN), _MOVED_MAX))
         self.write()
-        newest = self._segments.number
-        if self._erased:
-            self._erase_deleted_messages()
-        is_emptied, self.replica.is_emptied = self.replica.is_emptied, False
-        is_due = is_emptied or (self._segments.size > size_max and not self._write_pages_before_checkpoint())
-        if is_due:
-            self.checkpoint()
-        if is_emptied:
-            self._release_segments_after_purge(newest)
+        if self.replica.is_emptied:
+            self.replica.is_emptied = False
+            self._run_job(self._release_segments_after_purge())
+        elif self._segments.size > size_max and not self._write_pages_before_checkpoint():
+            self._run_job(self._write_checkpoint())
+        if self._is_paused or self._failure is not None:
+            return False
         is_compressing = self._has_segments_to_compress()
         if is_compressing:
             self.body_store.compress_next_part()
         # This cheap test is usually false, which avoids a call to ``_plan_reclaim_if_wasteful``.
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
-        if self._is_paused or not (may_waste and self._plan_reclaim_if_wasteful()):
-            return is_due or is_compressing
+        if not (may_waste and self._plan_reclaim_if_wasteful()):
+            return is_compressing
         self._run_space_reclaim_step()
         return True
+
+    def _run_job(self, steps: Steps[None]) -> None:
+        """Start work that can take several turns, during which the stream is paused."""
+        self.pause.read(self._catch_disk_error(steps))
+
+    def _catch_disk_error(self, steps: Steps[None]) -> Steps[None]:
+        """Run ``steps`` while the log is open. A disk error is raised by the flush that precedes every response."""
+        try:
+            while not self._ended and (work := next(steps, -1)) >= 0:
+                yield work
+        except DiskError as error:
+            self._failure = error
+        self._request_flush()
 
     def _append_last_seq_if_needed(self) -> None:
         """Append a no-op entry if a replay of a damaged log would need the last sequence after the newest entry."""
@@ -409,8 +427,6 @@ class StreamLog(Log[GroupEntry]):
         """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
         disk, segments = self._headroom, self._segments
         self.write()
-        if self._erased:
-            self._erase_deleted_messages()
         reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
         reclaimer.reclaim_space_if_due(self.replica, self.checkpoint)
         self._reclaimer = None if reclaimer.can_resume_normal_compaction(self.replica) else reclaimer
@@ -449,16 +465,18 @@ class StreamLog(Log[GroupEntry]):
             self.write()
         # Recovery can tell that a checkpoint has outlived its data only if the checkpoint before it is durable.
         elif self._durable == self._segments.number and not self._write_pages_before_checkpoint():
-            self.checkpoint()
-            self._states_due -= 1
-            self._segments.usage.mark_compaction_finished()
+            self._run_job(self._checkpoint_after_compaction())
+
+    def _checkpoint_after_compaction(self) -> Steps[None]:
+        yield from self._write_checkpoint()
+        self._states_due -= 1
+        self._segments.usage.mark_compaction_finished()
 
     def schedule_maintenance(self) -> None:
         """Request a flush if there is disk space to reclaim, a checkpoint to write or a segment to compress."""
         is_low = self._headroom.is_low or self._reclaimer is not None
-        if (is_low or self._plan_reclaim_if_wasteful() or self._has_segments_to_compress()) and not self._is_touched:
-            self._is_touched = True
-            self.touched.append(self)
+        if is_low or self._plan_reclaim_if_wasteful() or self._has_segments_to_compress():
+            self._request_flush()
 
     def is_checkpointed(self) -> bool:
         """Return whether a restart would replay no entry, even if the newest checkpoint were damaged.
@@ -478,50 +496,65 @@ class StreamLog(Log[GroupEntry]):
         self.schedule_maintenance()
 
     def _write_pages_before_checkpoint(self) -> bool:
-        """Write some changed index pages or encode the state, and return whether to postpone the checkpoint."""
-        if self.replica.encoded is not None:
-            return False
+        """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
         if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
             self._postponed += 1
             return True
         self._postponed = 0
-        return self.encode_checkpoint is not None and not self.encode_checkpoint()
+        return False
 
-    def _release_segments_after_purge(self, segment: int) -> None:
-        """Release ``segment`` and all earlier segment files after a purge has emptied the stream (STR-PRG-011)."""
+    def _release_segments_after_purge(self) -> Steps[None]:
+        """Release all segment files after a purge has emptied the stream (STR-PRG-011)."""
+        segment = self._segments.number
+        yield from self._write_checkpoint()
         if len(self.replica.stream.store):  # New messages arrived right after the purge.
             compaction.empty_segment(self.replica.stream.store, segment)
-            self.checkpoint()
-        self.checkpoint()  # Segments are deleted only when the last two checkpoints do not need them.
+            yield from self._write_checkpoint()
+        yield from self._write_checkpoint()  # Segments are deleted only when the last two checkpoints do not need them.
 
     def write(self) -> None:
         """Write the proposed entries to disk."""
         self._segments.flush()
 
-    def _erase_deleted_messages(self) -> None:
+    def _erase_deleted_messages(self, erased: list[StoredMessage]) -> Steps[None]:
         """Erase the securely deleted messages, after making sure that a restart needs none of their records."""
-        erased, self._erased = self._erased, []
+        self.write()
         stream, usage = self.replica.stream, self._segments.usage
         is_simple = len(erased) == 1 and not usage.is_erasing and not usage.stray_record_ranges()
         for message in erased:
             is_simple = mark_for_erasure(self.body_store, message) and is_simple
         # A restart replays the newest segment, and in some streams that replay reads older messages.
         is_replayed = any(number == self._segments.number for number, _, _ in usage.stray_record_ranges())
-        needs_checkpoint = is_replayed or self._may_replay_read_bodies()
+        needs_checkpoint = (
+            is_replayed or stream.can_read_or_rewrite_bodies() or stream.config is not self._checkpoint_config
+        )
         if needs_checkpoint or not is_simple:
             usage.is_erasing = True
             if not self._headroom.is_low:
                 compaction.merge_small_segments(stream.store, usage)
-            self.checkpoint()
+            yield from self._write_checkpoint()
         self._segments.disk.sync_now()
-        erase_stray_records(stream.store, self.body_store)
+        yield from erase_stray_records(stream.store, self.body_store)
         if needs_checkpoint or not is_simple:
-            self.checkpoint()  # A damaged checkpoint falls back to the previous one, which must not need them either.
+            # A damaged checkpoint falls back to the previous one, which must not need the erased records either.
+            yield from self._write_checkpoint()
             self._segments.remove_unused()
 
     def checkpoint(self) -> None:
         """Start a new segment that begins with a checkpoint of the current state."""
         assert not self._is_paused, "a checkpoint needs the state after the last entry"
+        self._roll_segment(1 << 60)
+
+    def _write_checkpoint(self) -> Steps[None]:
+        """Write a checkpoint in steps, with one turn for each part of a large one."""
+        yield from self.pause.encode_ahead()
+        self._roll_segment(self.pause.part_size)
+        self._has_rolled = True
+        while self._segments.is_rolling:
+            yield WHOLE_TURN
+            self._segments.write_checkpoint_part(self.pause.part_size)
+
+    def _roll_segment(self, most: int) -> None:
         segments, stream = self._segments, self.replica.stream
         if not self._sparse and not self._states_due:
             self._sparse, self._emptied_to = segments.usage.next_segment_to_compact(), 0
@@ -532,7 +565,7 @@ class StreamLog(Log[GroupEntry]):
         self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
         self._checkpoint_size = len(checkpoint)
         self._headroom.reserve_for_checkpoint(len(checkpoint))
-        segments.roll_segment(checkpoint)
+        segments.roll_segment(checkpoint, most=most)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
         segments.usage.record_msg_id_range(segments.number, stream.msg_id_seq_bounds())
 
@@ -554,6 +587,8 @@ class StreamLog(Log[GroupEntry]):
 
     def removable_segments(self) -> list[int]:
         """Return the segments that can be removed after the data written by ``flush`` is durable."""
+        if self._segments.is_rolling:
+            return []
         self._syncing = self._segments.number
         return self._segments.usage.segments_to_delete()
 

@@ -8,7 +8,6 @@ entries through Raft (``cluster.group.GroupLog``). The state machine does not de
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar, final
 
 from refjs.core.storage.cipher import Cipher
@@ -17,6 +16,7 @@ from refjs.core.storage.disk import Disk
 from refjs.core.storage.records import Damage
 from refjs.core.storage.write_ahead_log import Wal
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import Steps, finish
 
 E = TypeVar("E")
 _LONG: Final = 1 << 20
@@ -35,6 +35,21 @@ class Codec(Protocol[E]):
         """Decode the entry in ``data``. Raise ``CorruptData`` if the bytes are not a valid entry."""
 
 
+class LogPause:
+    """Runs a log's long jobs while its state machine stands still. This base class runs them at once."""
+
+    part_size: int = 1 << 60
+    """The bytes of a checkpoint that one turn writes."""
+
+    def read(self, steps: Steps[None]) -> None:
+        """Run a job that does not change the state machine."""
+        finish(steps)
+
+    def encode_ahead(self) -> Steps[None]:
+        """Encode the large parts of the next checkpoint."""
+        yield from ()
+
+
 class Log(ABC, Generic[E]):
     """An append-only log of entries. Each entry has an index, starting at 1."""
 
@@ -46,8 +61,7 @@ class Log(ABC, Generic[E]):
     """Whether ``record_last_seq_change`` must be called for each entry."""
     took_format_5: bool = False
     """Whether the latest ``take_committed`` returned entries that were logged in store format 5 or earlier."""
-    encode_checkpoint: Callable[[], bool] | None = None
-    """Asks the state machine to prepare a checkpoint. It returns False if it has paused the log to do so."""
+    pause: LogPause = LogPause()
     read_error: str = ""
     """The failed read because of which the log is closed, or an empty string. Opening the log again can succeed."""
     hidden: bool = False
@@ -80,15 +94,12 @@ class Log(ABC, Generic[E]):
         """Return whether this replica is transferring leadership, so that its earlier proposals may still commit."""
         return False
 
-    def erase(self, message: StoredMessage) -> None:
-        """Overwrite a removed message on disk before any response is sent (STR-MDEL-001)."""
+    def erase(self, message: StoredMessage) -> Steps[None]:
+        """Overwrite a message that the latest entry has removed, before any response is sent (STR-MDEL-001)."""
+        yield from ()
 
     def has_unerased_messages(self) -> bool:
         """Return whether a message that was passed to ``erase`` is still to be overwritten in this turn."""
-        return False
-
-    def erasure_takes_checkpoint(self, message: StoredMessage) -> bool:
-        """Return whether ``erase`` would probably write a checkpoint for ``message``."""
         return False
 
     def set_paused(self, *, is_paused: bool) -> None:

@@ -139,6 +139,8 @@ class Segments:
         self._locations: list[int] = []
         """The file offsets of the buffered records, computed on demand when a buffered record is read."""
         self._written = 0
+        self._unwritten = memoryview(b"")
+        """The rest of the newest segment's checkpoint, which ``write_checkpoint_part`` has yet to write."""
         self._file = ""
         """The file name of the segment that is being written."""
         self._windows = ReadCache(self.disk, self.name)
@@ -481,8 +483,21 @@ class Segments:
         """The number of buffered bytes that have not been written yet."""
         return self.size - self._written
 
+    @property
+    def is_rolling(self) -> bool:
+        """Whether the newest checkpoint is only partly written. A crash would leave the one before it in use."""
+        return len(self._unwritten) > 0
+
+    def write_checkpoint_part(self, most: int) -> None:
+        """Write up to ``most`` further bytes of the newest checkpoint."""
+        part, rest = self._unwritten[:most], self._unwritten[most:]
+        self._unwritten = rest or memoryview(b"")  # An empty slice would keep the whole checkpoint in memory.
+        self.disk.append(self._file, bytes(part))
+
     def flush(self) -> None:
-        """Write the buffered records to disk."""
+        """Write the rest of the checkpoint and the buffered records to disk."""
+        if self._unwritten:
+            self.write_checkpoint_part(len(self._unwritten))
         if self._gathered:
             gathered, self._gathered, self._locations = self._gathered, [], []
             self.disk.append(self._file, b"".join(gathered))
@@ -502,10 +517,10 @@ class Segments:
         self._file, self.salt = self.name(self.number), self._salt_for_segment(self.number)
         self.size = self._written = HEADER_SIZE
 
-    def roll_segment(self, checkpoint: bytes, *, beside_log: bool = False) -> None:
+    def roll_segment(self, checkpoint: bytes, *, beside_log: bool = False, most: int = 1 << 60) -> None:
         """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far.
 
-        ``beside_log`` has the same meaning as for ``start_segment``.
+        ``beside_log`` has the same meaning as for ``start_segment``. Only the first ``most`` bytes are written at once.
         """
         if beside_log:
             if self.logs.is_current_log_referenced:
@@ -522,7 +537,8 @@ class Segments:
         content = b"" if self.names.serial_for_number(self.number) == 1 else self._encode_checkpoint(checkpoint)
         parts = [*self._gathered, content, _SIZE.pack(len(content)) if content else b""]
         size, self._gathered, self._locations = sum([len(part) for part in parts]), [], []
-        self.disk.append(self._file, b"".join([self._encode_header(size, content), *parts]))
+        self._unwritten = memoryview(b"".join([self._encode_header(size, content), *parts]))
+        self.write_checkpoint_part(most)
         self.size = self._written = HEADER_SIZE + size
 
     def split(self) -> None:
@@ -635,6 +651,8 @@ class Segments:
         """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         if number != self.number or at < self._written:
+            if number == self.number and self._unwritten:  # The second copies of index pages precede the checkpoint.
+                self.flush()
             index, data = self._windows.read_record(number, at, self._salt_for_segment(number))
             return index, self._decrypt_record(data, number, at)
         data = self._find_buffered_record(at)

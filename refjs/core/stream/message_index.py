@@ -355,13 +355,11 @@ class MessageIndex:
         chains = _extract_subject_ids(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
-    def rows_in_segment(self, segment: int, *, trusts_bounds: bool = True) -> list[tuple[Seq, int, int]]:
-        """Return the sequence, the location and the size of each message whose body is in the file ``segment``."""
-        found: list[tuple[Seq, int, int]] = []
+    def scan_segment(self, segment: int, *, trusts_bounds: bool = True) -> Iterator[list[tuple[Seq, int, int]]]:
+        """Yield the sequence, the location and the size of the messages in the file ``segment``, page by page."""
         for number in self.pages_referring_to_segment(segment) if trusts_bounds else list(self._pages):
             rows = enumerate(_ROW.iter_unpack(self._load_rows(number, self._pages[number])), number * ROWS)
-            found += [(seq, row[4], row[2]) for seq, row in rows if row[0] and row[4] >> SEGMENT_SHIFT == segment]
-        return found
+            yield [(seq, row[4], row[2]) for seq, row in rows if row[0] and row[4] >> SEGMENT_SHIFT == segment]
 
     def page_copies_in_segment(self, segment: int) -> list[tuple[int, int]]:
         """Return the location and the size of each copy of an index page in the file ``segment``."""

@@ -19,6 +19,8 @@ Steps: TypeAlias = Generator[int, None, T]
 
 CHUNK: Final = 32
 """The number of items that a scan looks at for one unit of work."""
+WHOLE_TURN: Final = 1 << 30
+"""The work of a step after which nothing else fits into the turn."""
 _RUN: Final = 2048
 """The number of items that are sorted at once."""
 _SAMPLED: Final = 64

@@ -24,6 +24,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 from refjs.core.wire import client as wire
 from refjs.core.wire.parser import Parser
 from refjs.testing.virtual import VirtualServer
@@ -371,7 +372,7 @@ def test_erased_message_is_in_no_file(moved: int, batch: bool) -> None:  # noqa:
     to_remove = log.replica.stream.store.get_existing_message(2)
     log.propose(DeleteMessage(2, 99))
     apply(log)
-    log.erase(to_remove)
+    finish(log.erase(to_remove))
     log.flush()
 
     assert words_left(disk) - {b"SECRET-1", b"SECRET-3"} == set()

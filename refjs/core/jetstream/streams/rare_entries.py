@@ -83,8 +83,6 @@ def finish_entry(
     """Run the steps of an entry, and the parts of its follow-up that grow with the number of removed messages."""
     replica = host.replica
     outcome = yield from steps
-    if replica.erased and host.log.erasure_takes_checkpoint(replica.erased[0]):
-        yield from host.pause.encode_ahead()
     if len(replica.terminated) > CHUNK:
         for chunk in split_into_chunks(replica.terminated):
             publish_terminated(chunk, host.consumers, entry, outcome)
@@ -94,6 +92,8 @@ def finish_entry(
     for marker in markers[:-CHUNK]:
         _on_marker_stored(host, marker)
         yield 2
+    while replica.erased:
+        yield from host.log.erase(replica.erased.pop())
     host.follow_up_entry(index, entry, before, outcome)
     for marker in markers[-CHUNK:]:
         _on_marker_stored(host, marker)

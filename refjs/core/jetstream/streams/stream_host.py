@@ -166,7 +166,7 @@ class StreamHost(ServedStream):
     def open_log(self, config: StreamConfig) -> None:
         """Recover the replica from its files, or create it. If that fails, ``log.fault`` is set."""
         self.log, self.replica = self.engine.logs.open_group(self.assignment, config, self.engine.profile)
-        self.log.encode_checkpoint = self.pause.encode_checkpoint
+        self.log.pause = self.pause
         self.engine.free_discarded_messages(self.replica.stream.store.discarded)  # The replay may have purged it.
         if not self._was_open:
             consumers, self._was_open = self.replica.consumers.values(), not self.log.fault
@@ -555,8 +555,6 @@ class StreamHost(ServedStream):
             self.quota.mark_usage_stale(self.name)
         if self.log.has_journal:
             self.log.record_last_seq_change(index, before, self.replica.stream.store.last_seq)
-        while self.replica.erased:
-            self.log.erase(self.replica.erased.pop())
         if self.leading:
             self._on_entry_applied(index, entry, outcome)
         else:
@@ -626,7 +624,7 @@ class StreamHost(ServedStream):
                 answer(outcome)
 
     def _ack_publishes_and_notify(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
-        """Send the publish acks for a log entry, and pass each stored message to ``_on_message_stored``."""
+        """Send the publish acks for a log entry, and pass each stored message to ``on_message_stored``."""
         publishers = self._acks.pop_reply_subjects(index)
         is_counter = self.replica.stream.config.allow_msg_counter
         for number, outcome in enumerate(outcomes):

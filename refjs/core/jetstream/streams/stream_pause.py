@@ -1,6 +1,6 @@
 """Gives a stream to one long job, which takes several turns while the server serves everything else.
 
-The job applies one log entry, answers one request, or encodes a checkpoint. Nothing else reads or changes the stream
+The job applies one log entry, answers one request, or writes a checkpoint. Nothing else reads or changes the stream
 meanwhile, so the job has the same result as if it had run in one turn. A server that stops in the middle of an entry
 applies the whole entry again from its log (docs/decisions/0030).
 
@@ -29,7 +29,7 @@ from refjs.core.engine.timers import FAR, Timer
 from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
-from refjs.core.storage.log import Log
+from refjs.core.storage.log import Log, LogPause
 from refjs.core.stream import paging
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos
@@ -49,11 +49,12 @@ class PausedStream(StreamGroup):
 
 
 @final
-class StreamPause:
+class StreamPause(LogPause):
     """The job that has one replica to itself, and what waits for it."""
 
     def __init__(self, host: PausedStream) -> None:
         self._host = host
+        self.part_size = max(host.engine.turn.limits.size // 2, 1)
         self.is_on = False
         self.unapplied: list[tuple[int, GroupEntry]] = []
         """The entries that were taken from the log together with the one that has paused the stream."""
@@ -149,8 +150,6 @@ class StreamPause:
     def run_deferred(self) -> None:
         """Make the proposals that have waited, and then let the readers continue."""
         host = self._host
-        if host.replica.encoded is not None and not self.is_on:
-            host.engine.hooks.write_logs()
         while self._deferred and not self.is_on:
             self._deferred.popleft()()
         if not self.is_on:
