@@ -866,10 +866,10 @@
 
 - name: an erased message is only removed
   story: The payload of a securely deleted message stays on disk.
-  module: refjs.core.jetstream.streams.stream_host
-  function: StreamHost.follow_up_entry
-  sound: self.log.erase(self.replica.erased.pop())
-  faulty: self.replica.erased.pop()
+  module: refjs.core.jetstream.streams.rare_entries
+  function: finish_entry
+  sound: yield from host.log.erase(replica.erased.pop())
+  faulty: replica.erased.pop()
   killed_by: [P16]
   scenario: fuzz_small
   trigger: no_faults
@@ -959,7 +959,7 @@
   module: refjs.core.stream.stream
   function: Stream.check_sequences
   insert: |
-    newest = self.store.get(self._last_seq_of(entry.subject))
+    newest = self.store.get(self.expected_subjects.find_last_seq(entry.subject))
     if newest is not None and entry.timestamp - newest.ts < 5_000_000:
         return None
   killed_by: [P7]

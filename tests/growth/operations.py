@@ -76,6 +76,13 @@ def _publish_atomic_batch(state: State) -> None:
     _publish("s.new.x", headers.build(b"", commit))(state)
 
 
+def _commit_batch_expecting_wildcard(state: State) -> None:
+    expected = b"Nats-Expected-Last-Subject-Sequence"
+    pairs = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]
+    block = headers.build(b"", [*pairs, (expected, b"0"), (expected + b"-Subject", b"s.*.*")])
+    assert b"wrong last sequence" in state.await_answer(state.client.ask("s.many.0", b"x", block)).payload
+
+
 def _publish_fast_batch(state: State) -> None:
     state.client.messages = []
     state.client.sub("fast.>")
@@ -249,6 +256,7 @@ OPERATIONS: Final = {
     "publish, rollup sub": Operation(_publish("s.many.0", header("Nats-Rollup", "sub"))),
     "publish, rollup all": Operation(_publish("s.many.0", header("Nats-Rollup", "all"))),
     "publish, atomic batch": Operation(_publish_atomic_batch),
+    "publish, atomic batch with an expected wildcard": Operation(_commit_batch_expecting_wildcard),
     "publish, fast batch": Operation(_publish_fast_batch, is_small=True),
     "pull, one": Operation(lambda state: state.pull("EACH", 1), is_small=True),
     "pull, everything": Operation(_pull_everything(), _NEW),

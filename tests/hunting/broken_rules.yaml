@@ -13,8 +13,8 @@
 
 - name: rule 2
   module: refjs.core.stream.stream
-  sound: last = self._last_seq_of(wanted.expected_subject or entry.subject)
-  faulty: last = self._last_seq_of(entry.subject)
+  sound: last = self.expected_subjects.find_last_seq(wanted.expected_subject or entry.subject)
+  faulty: last = self.expected_subjects.find_last_seq(entry.subject)
 
 - name: rule 3
   module: refjs.core.stream.stream
@@ -37,10 +37,11 @@
   faulty: 'if not self.config.allow_rollup_hdrs and self.config.deny_purge:'
 
 - name: rule 7
-  module: refjs.core.stream.stream
-  function: Stream._last_seq_of
-  sound: last_matching_message(self.store, pattern) if self.found_last is None else self.found_last[0]
-  faulty: self.store.get(self.store.last_seq)
+  module: refjs.core.stream.expected_subjects
+  function: ExpectedSubjects.find_last_seq
+  insert: |
+    if self._store.subjects.get(pattern) is None:
+        return self._store.last_seq if self._store.last_seq in self._store else 0
 
 - name: rule 8
   module: refjs.core.stream.stream

@@ -61,10 +61,11 @@ from refjs.core.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
+from refjs.core.stream.expected_subjects import find_expected_wildcard
 from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.message_index import VERSION as _INDEX_VERSION
 from refjs.core.stream.schedules import target_subject
-from refjs.core.stream.search import count_matching, find_last_message, find_next_message
+from refjs.core.stream.search import count_matching, find_next_message
 from refjs.core.stream.snapshot import (
     copy_to_body_store,
     encode_checkpoint_head_tail,
@@ -95,7 +96,7 @@ def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes], subj
     writer = Writer()
     writer.u64(_INDEX_VERSION)
     writer.write_raw_bytes(around[0])
-    paging.save_all_and_write_index(store, writer, b"")
+    paging.save_all_and_write_index(store, writer)
     return b"".join([writer.to_bytes(), subjects, around[1]])  # The writer would copy these large parts twice.
 
 
@@ -154,7 +155,7 @@ class Replica:
         if isinstance(entry, Publish):
             if self.stream.window.ages and self.stream.window.has_many_expired(entry.timestamp):
                 return Unfinished(self._forget_ids_and_apply(entry, entry.timestamp))
-            if entry.header_size and self.stream.find_expected_pattern(entry):
+            if entry.header_size and find_expected_wildcard(entry):
                 return Unfinished(self._search_and_publish(entry))
             outcome = self._publish(entry, rolls_up=False)
             return outcome if self.stream.rollup is None else Unfinished(self._roll_up(outcome))
@@ -182,18 +183,16 @@ class Replica:
 
     def _search_and_publish(self, entry: Publish) -> Steps[Outcome]:
         """Publish a message in steps, because a wildcard in its condition or a rollup can match many subjects."""
-        stream = self.stream
-        if pattern := stream.find_expected_pattern(entry):
-            stream.found_last = ((yield from find_last_message(stream.store, pattern)),)
-        outcome = self._publish(entry, rolls_up=False)
-        stream.found_last = None
+        outcome = yield from self.stream.expected_subjects.search_and_check(
+            [entry], lambda: self._publish(entry, rolls_up=False)
+        )
         return (yield from self._roll_up(outcome))
 
     def _has_long_publish(self, entry: Publishes) -> bool:
         """Return whether one of the messages may be a rollup, or expects the last sequence of a wildcard."""
         for each in entry.messages:
             size = each.header_size
-            if size and (each.body.find(b"Nats-Rollup", 0, size) >= 0 or self.stream.find_expected_pattern(each)):
+            if size and (each.body.find(b"Nats-Rollup", 0, size) >= 0 or find_expected_wildcard(each)):
                 return True
         return False
 
@@ -340,7 +339,9 @@ class Replica:
         return () if self.applies_format_5 and not has_no_empty_tokens(subject) else self.consumers_for_subject(subject)
 
     def _publish_batch(self, entry: PublishBatch) -> Steps[BatchStored | Refused]:
-        error = check_batch(self.stream, entry.messages, admits_rollups=entry.rules >= RULES_7)
+        error = yield from self.stream.expected_subjects.search_and_check(
+            entry.messages, lambda: check_batch(self.stream, entry.messages, admits_rollups=entry.rules >= RULES_7)
+        )
         if error is not None:
             for message in entry.messages:
                 self.stream.store.add_stray(message.location)
@@ -349,6 +350,7 @@ class Replica:
         for message in entry.messages:
             outcome = self._publish(message, checked=True, rolls_up=False)
             outcomes.append(outcome if self.stream.rollup is None else (yield from self._roll_up(outcome)))
+            yield 1
         # Only an increment can still fail, if its counter lost its total after the leader's ``check_counters``.
         refusals = [outcome for outcome in outcomes if isinstance(outcome, Refused)]
         if len(refusals) == len(outcomes):

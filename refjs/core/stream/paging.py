@@ -105,8 +105,8 @@ def save_and_estimate_index_size(store: MessageStore) -> int:
     return subjects + (0 if store.pages is None else store.pages.measure())
 
 
-def save_all_and_write_index(store: MessageStore, writer: Writer, subjects: bytes) -> None:
-    """Spill every message to disk, and append the index for ``read_index``, with the result of ``encode_subjects``."""
+def save_all_and_write_index(store: MessageStore, writer: Writer) -> None:
+    """Spill every message to disk, and append the index. ``read_index`` expects ``encode_subjects`` after it."""
     spill_to_disk(store)
     pages = store.pages
     assert pages is not None, "only a store with a body store has an index"
@@ -118,7 +118,6 @@ def save_all_and_write_index(store: MessageStore, writer: Writer, subjects: byte
     writer.i64(store.last_ts or 0)
     writer.u64(store.bytes)
     pages.write(writer)
-    writer.write_raw_bytes(subjects)
 
 
 def encode_subjects(store: MessageStore) -> Steps[bytes]:

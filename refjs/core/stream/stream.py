@@ -39,12 +39,13 @@ from refjs.core.stream.entries import (
     TrimRange,
     with_body,
 )
+from refjs.core.stream.expected_subjects import ExpectedSubjects
 from refjs.core.stream.expiry import INVALID, NO_TTL, Expiry
 from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, find_limit_error, is_enforced
 from refjs.core.stream.publish_headers import ABSENT, Conditions, parse_publish_conditions
 from refjs.core.stream.schedules import Schedules
-from refjs.core.stream.search import last_matching_message, list_matching_seqs, literal_prefix
+from refjs.core.stream.search import list_matching_seqs, literal_prefix
 from refjs.core.stream.sequence_limits import LAST_START, START_TOO_FAR
 from refjs.core.stream.store import MessageStore
 from refjs.core.subject.grammar import ANY_REST, has_wildcards, matches
@@ -64,7 +65,6 @@ LOST_MAX: Final = 10_000
 """The maximum number of lost sequences that a stream remembers, which keeps its info response small."""
 _EVERY_SUBJECT: Final = (b"", b">")
 _REASON: Final = b"Nats-Marker-Reason"
-_EXPECTS_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
 _ROLLUPS: Final = (b"", b"sub", b"all")
 
 
@@ -96,8 +96,7 @@ class Stream:
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """The messages that were removed since the last call of ``take_removed_messages``."""
-        self.found_last: tuple[StoredMessage | None] | None = None
-        """The last message of ``find_expected_pattern``, if the caller has searched for it ahead of ``publish``."""
+        self.expected_subjects = ExpectedSubjects(self.store)
         self.rollup: Steps[Removed] | None = None
         """The removals of the latest message's rollup, which the caller must run before it applies another entry."""
 
@@ -206,7 +205,7 @@ class Stream:
     def check_sequences(self, entry: Publish, wanted: Conditions) -> Refused | None:
         """Check the expected last sequence of the subject and of the stream (STR-EXP)."""
         if wanted.expected_last_subject_seq != ABSENT:
-            last = self._last_seq_of(wanted.expected_subject or entry.subject)
+            last = self.expected_subjects.find_last_seq(wanted.expected_subject or entry.subject)
             if last != wanted.expected_last_subject_seq:
                 return Refused(table.STREAM_WRONG_LAST_SEQUENCE.filled(last))
         elif wanted.expected_subject and self.profile.expected_subject_needs_sequence:
@@ -242,21 +241,6 @@ class Stream:
         if self.takes_any or _has_per_message_checks(config) or config.discard_new_per_subject:
             return self.takes_any
         return not (0 < config.max_msgs < len(self.store) + count or 0 < config.max_bytes < self.store.bytes + size)
-
-    def _last_seq_of(self, pattern: Subject) -> Seq:
-        chain = self.store.subjects.get(pattern)
-        if chain is not None:
-            return chain.newest_seq
-        message = last_matching_message(self.store, pattern) if self.found_last is None else self.found_last[0]
-        return 0 if message is None else message.seq
-
-    def find_expected_pattern(self, entry: Publish) -> Subject:
-        """Return the subject whose last sequence ``entry`` expects, if finding it can take long, or else ``b""``."""
-        if not entry.header_size or entry.body.find(_EXPECTS_ON_SUBJECT, 0, entry.header_size) < 0:
-            return b""
-        wanted = _parse_publish_headers(entry)
-        pattern = b"" if wanted is None else wanted.expected_subject or entry.subject
-        return pattern if has_wildcards(pattern) else b""
 
     # -- applying -----------------------------------------------------------------------------------------------
 

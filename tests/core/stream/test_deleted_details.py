@@ -71,7 +71,7 @@ def test_deleted_details_are_listed_incrementally_as_of_the_request(storage: str
         turns += 1
         if turns == 1 and meanwhile == "deletions":
             for seq in (1, 7, *range(12_001, 12_004), _MANY):
-                ask(other, "STREAM.MSG.DELETE.S", {"seq": seq})
+                ask(other, "STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})
             other.send(wire.pub(b"s.3", b"new"))
         elif turns == 1 and meanwhile == "purge":
             ask(other, "STREAM.PURGE.S")

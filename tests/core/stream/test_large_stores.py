@@ -106,7 +106,8 @@ class Stores:
         """Reload the store from disk."""
         if self.bodies is not None:
             writer = Writer()
-            paging.save_all_and_write_index(self.store, writer, finish(paging.encode_subjects(self.store)))
+            paging.save_all_and_write_index(self.store, writer)
+            writer.write_raw_bytes(finish(paging.encode_subjects(self.store)))
             self.store = MessageStore(self.kind, 0, self.bodies)
             paging.read_index(self.store, Reader(writer.to_bytes()))
             assert self.store.lost == []
@@ -194,7 +195,8 @@ def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
     while len(run.held) < 3_000:
         run.append()
     writer = Writer()
-    paging.save_all_and_write_index(run.store, writer, finish(paging.encode_subjects(run.store)))
+    paging.save_all_and_write_index(run.store, writer)
+    writer.write_raw_bytes(finish(paging.encode_subjects(run.store)))
     run.segments.roll_segment(b"")
     assert run.store.pages is not None
     pages = run.store.pages._pages
@@ -264,12 +266,12 @@ def test_compacted_segment_file_is_deleted() -> None:
     run = Stores(Random(1), StorageKind.FILE)
     while len(run.held) < 3_000:
         run.append()
-    paging.save_all_and_write_index(run.store, Writer(), finish(paging.encode_subjects(run.store)))
+    paging.save_all_and_write_index(run.store, Writer())
     run.segments.roll_segment(b"")
     while compaction.empty_segment(run.store, 1, most=500):
         pass
     for _ in range(3):
-        paging.save_all_and_write_index(run.store, Writer(), finish(paging.encode_subjects(run.store)))
+        paging.save_all_and_write_index(run.store, Writer())
         run.segments.roll_segment(b"")
         run.segments.remove_marked_for_deletion()
     assert run.segments.name(1) not in run.disk.list("s/")

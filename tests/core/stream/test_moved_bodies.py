@@ -10,7 +10,6 @@ from refjs.core.stream import compaction, paging
 from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import StorageKind
-from refjs.core.types.steps import finish
 
 
 def _on_disk() -> tuple[MessageStore, Segments, MemoryDisk]:
@@ -37,9 +36,7 @@ def test_segment_is_compacted_incrementally() -> None:
     while start:
         start, parts = compaction.empty_segment(store, 1, start, 256), parts + 1
     assert parts > 100 * 16 // 256
-    paging.save_all_and_write_index(
-        store, Writer(), finish(paging.encode_subjects(store))
-    )  # the index pages were in that segment too
+    paging.save_all_and_write_index(store, Writer())  # the index pages were in that segment too
     for _ in range(2):
         segments.roll_segment(b"")
         segments.remove_marked_for_deletion()
