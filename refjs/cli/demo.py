@@ -46,7 +46,7 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``demo`` to the command line."""
     about = "Show the server, the simulator and the conformance suite."
     epilog = "Exit codes: 0 passed, 1 failed or could not run, 2 invalid input. Example: refjs demo --out demo"
-    parser = subparsers.add_parser("demo", help=about, description=about, epilog=epilog)
+    parser = subparsers.add_parser("demo", allow_abbrev=False, help=about, description=about, epilog=epilog)
     parser.add_argument("--out", type=Path, default=Path("demo"), help="the folder for the picture (default: demo/)")
 
 

@@ -87,6 +87,7 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``oracle`` to the command line."""
     parser = subparsers.add_parser(
         "oracle",
+        allow_abbrev=False,
         description="Show how a correct NATS server responds. The calling program controls the server's clock.",
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,

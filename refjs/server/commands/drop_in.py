@@ -46,6 +46,7 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``install-nats-server`` to the command line."""
     parser = subparsers.add_parser(
         NAME,
+        allow_abbrev=False,
         help="install refjs as the program nats-server",
         epilog=f"Exit codes: 0 done, {_REFUSED} refused or not possible. Example: refjs {NAME} ~/.local/bin",
     )
