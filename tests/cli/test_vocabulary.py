@@ -158,6 +158,15 @@ def test_json_alone_prints_only_json(
     assert list(tmp_path.iterdir()) == []
 
 
+def test_budget_accepts_only_durations_with_units() -> None:
+    """A budget is written in days, hours, minutes and seconds. Any other text is refused."""
+    budgets = [parse(f"sim explore --budget {text}")["budget"] for text in ("90s", "10m", "1h", "1h30m5s", "7d")]
+    assert budgets == [90, 600, 3600, 5405, 604800]
+    for text in ("''", "10", "m", "10x"):
+        with pytest.raises(SystemExit):
+            parse(f"sim explore --budget {text}")
+
+
 def test_spent_budget_admits_only_the_first_item() -> None:
     """A search always examines one item, and no more once its time is up."""
     spent = Budget(0)

@@ -15,7 +15,7 @@ from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.inprocess import in_process
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import failure_from_crash, of_vectors
-from refjs.conform.reports.grouping import findings_of_vector_run, group_into_findings, merge_crashes_by_stack_trace
+from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Report, run
@@ -24,6 +24,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.conform.vector import build_vector_from_json
 from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
+from tests.conform.vector_findings import findings_of_vector_run
 from tests.support.stream_scenario import Scenario
 
 _RAW = ["PRO-OPS-*", "PRO-CON-*", "PRO-SUB-*"]
@@ -40,7 +41,7 @@ def _new(accepted: Mapping[str, str], report: Report) -> list[Deviation]:
 
 
 def _written(tmp_path: Path, report: Report) -> dict[str, str]:
-    baseline.write(tmp_path / "baseline.json", findings_of_vector_run(report, {}))
+    baseline.write(tmp_path / "baseline.json", findings_of_vector_run(report))
     return dict(json.loads((tmp_path / "baseline.json").read_text()))
 
 
@@ -68,11 +69,11 @@ def _restarted() -> Trace:
 
 
 def test_a_baseline_does_not_hide_another_kind_of_failure(tmp_path: Path) -> None:
-    """A missing +OK is new, whether this release or release 0.2.0 wrote the baseline for lower-case errors."""
+    """A missing +OK is new if the baseline was written for lower-case errors."""
     before, after = disguised(_RAW, _LOWER_CASE), disguised(_RAW, _LOWER_CASE, _NO_OK)
-    for accepted in (_written(tmp_path, before), {"PRO-OPS-011:value": "written by 0.2.0"}):
-        assert _harmful(_new(accepted, before)) == []
-        assert [each.rules[0] for each in _harmful(_new(accepted, after))] == ["PRO-OPS-009"]
+    accepted = _written(tmp_path, before)
+    assert _harmful(_new(accepted, before)) == []
+    assert [each.rules[0] for each in _harmful(_new(accepted, after))] == ["PRO-OPS-009"]
 
 
 def test_a_baseline_does_not_hide_the_same_failure_in_another_vector(tmp_path: Path) -> None:
@@ -83,7 +84,7 @@ def test_a_baseline_does_not_hide_the_same_failure_in_another_vector(tmp_path: P
     assert _new(accepted, one) == []
     [finding] = _new(accepted, several)
     assert finding.vector != "STR-DUP-001/1"
-    assert _new({findings_of_vector_run(one, {})[0].id: "known"}, several) == []
+    assert _new({findings_of_vector_run(one)[0].id: "known"}, several) == []
 
 
 def test_vector_excused_for_cosmetics_still_fails_for_a_real_bug() -> None:
@@ -93,18 +94,6 @@ def test_vector_excused_for_cosmetics_still_fails_for_a_real_bug() -> None:
     [finding] = _new(accepted, disguised(["PRO-INF-001/1"], HARMLESS["another INFO"], HARMFUL["no max_payload"]))
     assert describe_failure(finding) == "INFO lacked `max_payload`. It should have been at least 1."
     assert _new(accepted, disguised(["PRO-INF-001/1"], HARMFUL["no max_payload"])) == []
-
-
-def test_old_baseline_entry_excuses_a_trace_only_under_its_own_rule() -> None:
-    """The same symptom is a different bug after a restart than after a purge."""
-    purge, restart = failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))
-    accepted = {"STR-PRG-006:STREAM.INFO:value:state.messages": "known"}
-    assert [each.excused for each in baseline.group_and_apply_baseline(accepted, [purge], None)] == ["known"]
-    assert [each.excused for each in baseline.group_and_apply_baseline(accepted, [restart], None)] == [None]
-    assert [each.excused is None for each in baseline.group_and_apply_baseline(accepted, [purge, restart], None)] == [
-        True,
-        False,
-    ]
 
 
 def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
@@ -126,8 +115,7 @@ def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
 def test_finding_ids_are_stable() -> None:
     """Users keep these IDs in their baselines. They do not depend on values, titles or the ranking of rules."""
     ids = [
-        each.id
-        for each in findings_of_vector_run(disguised(["PRO-OPS-009/1", "PRO-OPS-011/1"], _LOWER_CASE, _NO_OK), {})
+        each.id for each in findings_of_vector_run(disguised(["PRO-OPS-009/1", "PRO-OPS-011/1"], _LOWER_CASE, _NO_OK))
     ]
     trace = _purged(keep=1)
     ids += [failure_of(trace, _state(messages=3)).id]
@@ -192,7 +180,7 @@ def test_every_failed_vector_is_in_a_finding_that_cites_its_own_rule() -> None:
     report = disguised(
         ["PRO-INF-*", "PRO-OPS-009/*", "PRO-CON-*", "STR-DUP-*", "STR-EXP-*"], *map(HARMFUL.__getitem__, names)
     )
-    findings = findings_of_vector_run(report, {})
+    findings = findings_of_vector_run(report)
     assert {each.rules[0] for each in findings[:2]} == {"PRO-INF-002", "PRO-OPS-009"}
     assert {each.rules[0] for each in findings[2:]} == {"STR-DUP-001", "STR-EXP-001"}
     assert len(findings) == len(names)
@@ -223,7 +211,7 @@ def test_a_widespread_failure_does_not_absorb_a_rare_one() -> None:
     create = ("CREATE", {"state": {"bytes": 0}})
     entries = [vector("STR-CRT-001", create), vector("STR-PRG-001", create, ("PURGE", {"purged": 0}))]
     report = run("", lambda: Disguised(in_process()(), Change(in_responses(edit))), entries, salt="")
-    assert sorted(each.place for each in findings_of_vector_run(report, {})) == [
+    assert sorted(each.place for each in findings_of_vector_run(report)) == [
         "[0].json.purged",
         "[0].json.state.bytes",
     ]
@@ -232,7 +220,7 @@ def test_a_widespread_failure_does_not_absorb_a_rare_one() -> None:
 def test_wrong_server_id_finding_cites_the_rule_of_its_vector() -> None:
     """A vector's own rules rank above rules whose text is only similar."""
     report = disguised(["PRO-INF-*"], Change(in_info(lambda info: {**info, "server_id": ""})))
-    assert [each.rules[0] for each in findings_of_vector_run(report, {})] == ["PRO-INF-002"]
+    assert [each.rules[0] for each in findings_of_vector_run(report)] == ["PRO-INF-002"]
 
 
 def test_extra_response_field_is_the_only_difference_reported() -> None:
@@ -240,13 +228,13 @@ def test_extra_response_field_is_the_only_difference_reported() -> None:
     change = Change(in_responses(lambda value: {**value, "duplicate": True} if value.get("seq") == 1 else None))
     assert {each.place for each in of_vectors(disguised(["STR-LIM-00[12]/*"], change), {})} == {"[0].json"}
     report = disguised(["STR-DUP-*", "STR-LIM-00[12]/*"], HARMLESS["explicit defaults"])
-    [finding] = findings_of_vector_run(report, {})
+    [finding] = findings_of_vector_run(report)
     assert (finding.severity, finding.came) == (Severity.IMITATION, {"duplicate": False})
 
 
 def test_reworded_errors_are_one_finding() -> None:
     """Reworded errors have one cause, whatever their codes are."""
-    [finding] = findings_of_vector_run(disguised(["ERR-100[0-5]*"], HARMLESS["wording"]), {})
+    [finding] = findings_of_vector_run(disguised(["ERR-100[0-5]*"], HARMLESS["wording"]))
     assert finding.severity is Severity.IMITATION
     assert finding.explains > 5
 
@@ -348,7 +336,7 @@ def test_failure_gets_a_severity_and_a_plain_description(
 def test_missing_second_info_is_not_rated_as_breaking_clients() -> None:
     """No client waits for it. The sentence describes the expected line in words, not as a JSON pattern."""
     [finding] = findings_of_vector_run(
-        disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {}
+        disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b"")))
     )
     assert finding.severity is Severity.APPLICATION
     assert describe_failure(finding).startswith("After the input `CONNECT ")

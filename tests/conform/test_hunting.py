@@ -13,7 +13,6 @@ from refjs.conform.families.needs import is_trace_applicable, required_api_level
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.command import parse_duration_seconds
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.scripts import (
     STANDALONE,
@@ -194,17 +193,3 @@ def test_generated_cases_match_the_requested_capability(need: Need) -> None:
 def test_request_subject_maps_to_its_api_endpoint(subject: str, asked: str) -> None:
     """The endpoint of a request does not include stream or consumer names."""
     assert api_endpoint_of_subject(subject) == asked
-
-
-def test_budget_accepts_only_durations_with_units() -> None:
-    """A budget is written in days, hours, minutes and seconds. Any other text is refused."""
-    assert [parse_duration_seconds(text) for text in ("90s", "10m", "1h", "1h30m5s", "7d")] == [
-        90,
-        600,
-        3600,
-        5405,
-        604800,
-    ]
-    for text in ("", "10", "m", "10x"):
-        with pytest.raises(ValueError, match="^" + text):
-            parse_duration_seconds(text)

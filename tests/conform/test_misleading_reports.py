@@ -26,7 +26,7 @@ from refjs.conform.owned.server import HUNG
 from refjs.conform.report import print_scorecard_and_skips
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import of_vectors
-from refjs.conform.reports.grouping import findings_of_vector_run, group_into_findings
+from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.steps import describe_steps_to_failure, plain
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Outcome, Report, Verdict, run
@@ -37,6 +37,7 @@ from refjs.conform.vector import Need, Operation
 from refjs.core.wire.client import MsgReceived
 from tests.conform.foreign import HARMFUL, Change, Disguised, in_messages, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
+from tests.conform.vector_findings import findings_of_vector_run
 from tests.support.stream_scenario import Scenario
 
 _NO_ERRORS: Final = Change(replacing(rb"\A-ERR .*\r\n", b""))
@@ -61,7 +62,7 @@ def _ignoring_settings(*changes: Change) -> Link:
 
 
 def _findings(paths: Sequence[str], *changes: Change) -> list[Deviation]:
-    return findings_of_vector_run(run("", lambda: _ignoring_settings(*changes), _entries(*paths), salt=""), {})
+    return findings_of_vector_run(run("", lambda: _ignoring_settings(*changes), _entries(*paths), salt=""))
 
 
 # ------------------------------------------------------------------------------------------------------- crashes
@@ -155,10 +156,10 @@ def _different_fixes(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("_different_fixes")
 def test_bugs_that_different_releases_fixed_are_separate_findings() -> None:
     """The history of nats-server says nothing about another server, whose failures stay together."""
-    findings = findings_of_vector_run(_on_release("2.12.0"), {})
+    findings = findings_of_vector_run(_on_release("2.12.0"))
     assert sorted(each.vectors for each in findings) == [["STR-PRG-004/2"], ["STR-PRG-004/3"]]
     assert len({each.id for each in findings}) == 2
-    assert len(findings_of_vector_run(_on_release("0.1.0"), {})) == 1
+    assert len(findings_of_vector_run(_on_release("0.1.0"))) == 1
 
 
 @pytest.mark.usefixtures("_different_fixes")
@@ -227,7 +228,7 @@ def _with_default(name: str, *, value: bool) -> Change:
 
 def test_a_wrong_default_for_echo_gives_one_finding_that_names_echo() -> None:
     """Vectors about other rules set the option, so they still pass."""
-    [finding] = findings_of_vector_run(disguised(["protocol/*"], _with_default("echo", value=False)), {})
+    [finding] = findings_of_vector_run(disguised(["protocol/*"], _with_default("echo", value=False)))
     assert (finding.rules[0], len(finding.vectors)) == ("PRO-CON-002", 1)
     assert "`echo`" in describe_failure(finding)
     assert "without echo" in describe_steps_to_failure(finding)[0]

@@ -12,7 +12,7 @@ from refjs.conform.families import cases
 from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import InTime, Target, is_reply_too_late
-from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_minimal_fatal_trace, play_ignoring_differences
+from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_fatal_trace, play_ignoring_differences
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.triage import Triage
@@ -105,15 +105,18 @@ def test_timed_traces_start_with_limited_concurrency() -> None:
     assert 0 < begun < InTime.at_once // 10
 
 
+def find_minimal_fatal_trace(server: OwnedServer, suspects: list[Trace]) -> Trace | None:
+    culprit = find_fatal_trace(server, suspects, lambda: False)
+    return None if culprit is None else culprit.shrink(server, lambda: False)
+
+
 def test_crashing_trace_is_shrunk_to_the_fatal_request() -> None:
     """The faulty server crashes on a request to ``$JS.API.INFO``, and only that step remains."""
     steps = [
         Request(at=at, lane=f"l{at}", subject=f"$JS.API.{what}") for at, what in enumerate(("STREAM.NAMES", "INFO"))
     ]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}}") as server:
-        found = find_minimal_fatal_trace(
-            server, [Trace(steps=steps[:1], end=9), Trace(steps=steps, end=9)], lambda: False
-        )
+        found = find_minimal_fatal_trace(server, [Trace(steps=steps[:1], end=9), Trace(steps=steps, end=9)])
     assert found is not None
     assert [step.subject for step in found.steps if isinstance(step, Request)] == ["$JS.API.INFO"]
 
@@ -123,7 +126,7 @@ def test_crashing_trace_is_shrunk_to_minimal_steps_and_fields() -> None:
     info = Request(at=5_000, lane="a", subject="$JS.API.INFO", json={"a": 1})
     steps: list[Step] = [Request(at=0, subject="a"), Restart(at=1), info]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}}") as server:
-        found = find_minimal_fatal_trace(server, [Trace(steps=steps, end=9_000)], lambda: False)
+        found = find_minimal_fatal_trace(server, [Trace(steps=steps, end=9_000)])
     assert found is not None
     assert [(step.subject, step.json) for step in found.steps] == [("$JS.API.INFO", {})]
 
@@ -147,9 +150,7 @@ def test_crash_is_found_after_a_restart_and_with_a_damaged_store() -> None:
     """A trace may restart the server itself, and the server may fail to start on the data that it stored."""
     steps: list[Step] = [Restart(at=0, takes=1, kill=True), Request(at=1, lane="a", subject="$JS.API.INFO")]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}} {{store}}") as server:
-        found = find_minimal_fatal_trace(
-            server, [Trace(steps=steps, end=9), Trace(steps=steps[:1], end=9)], lambda: False
-        )
+        found = find_minimal_fatal_trace(server, [Trace(steps=steps, end=9), Trace(steps=steps[:1], end=9)])
         assert server.answers()
     assert found is not None
     assert [step.subject for step in found.steps if isinstance(step, Request)] == ["$JS.API.INFO"]

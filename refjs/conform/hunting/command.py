@@ -31,9 +31,7 @@ from refjs.conform.reports.output import (
 )
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
-from refjs.core.types.units import SECOND
 from refjs.support import vocabulary
-from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import Progress
 
@@ -57,14 +55,6 @@ _EXIT_CODES: Final = SERVER_EXIT_CODES | {
     5: "refjs had an internal error; the reports hold the results so far",
     6: "inconclusive: there is no finding, but too little was examined; raise --budget, or use a less busy machine",
 }
-
-
-def parse_duration_seconds(text: str) -> float:
-    """Convert a duration such as ``90s``, ``1h30m`` or ``7d`` to seconds. Raise ``ValueError`` if it is invalid."""
-    duration = parse_duration_with_days(text)
-    if duration is None or duration < 0:
-        raise ValueError(text)
-    return duration / SECOND
 
 
 def add_parser(subparsers: SubParsers) -> None:

@@ -84,14 +84,6 @@ def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Ca
     return found and Culprit(found, play_ignoring_differences, found)
 
 
-def find_minimal_fatal_trace(
-    server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]
-) -> Trace | None:
-    """Return the smallest trace that crashes or hangs ``server``, or None if no such trace is found."""
-    culprit = find_fatal_trace(server, suspects, is_over)
-    return None if culprit is None else culprit.shrink(server, is_over)
-
-
 @final
 class CulpritShrinker:
     """Shrinks culprits one at a time on a server of its own. That takes many restarts, and the search goes on."""

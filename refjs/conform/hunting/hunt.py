@@ -74,7 +74,6 @@ _REPRODUCING_SHARE: Final = 0.08
 _REPRODUCING_MAX: Final = 45.0
 """The share of the budget that is kept for the reproductions, and its maximum in seconds."""
 _VECTORS_AT_ONCE: Final = 200
-_REASONS_SHOWN: Final = 3
 _NEWS_MAX: Final = 2_000
 """The number of bytes that fit into any pipe that is ready for writing."""
 _GRACE: Final = 20.0

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import filterfalse
 from typing import Final, final
@@ -22,14 +22,11 @@ from refjs.conform.interpreter import step_index_from_location
 from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step, is_read_only, operation_name_of_step
-from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.harm import Harm, classify_harm
 from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.severity import ORDER
-from refjs.conform.run import Report
-from refjs.conform.traces.builder import Case
 from refjs.core.types.profile import RELEASES
 
 SAME_ID: Final = "same rule or settings, and same symptom"
@@ -114,11 +111,6 @@ class _Node:
             own._parent, target.fix = target, target.fix or own.fix  # noqa: SLF001 (the same class)
             self.evidence, other.evidence = self.evidence or evidence, other.evidence or evidence
         return True
-
-
-def findings_of_vector_run(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
-    """Return the findings of a run of vectors. ``cases`` holds the generated cases by vector ID."""
-    return group_into_findings(of_vectors(report, cases), Passes(report))
 
 
 def group_into_findings(

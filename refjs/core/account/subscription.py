@@ -115,9 +115,7 @@ class Subscription:
         self.delivered = 0
         self.head_subject = b""
         self.head = b""
-        """The cached beginning of the MSG frame for the last subject delivered to this subscription (see
-        ``encode.head``).
-        """
+        """The cached beginning of the MSG frame for the last subject delivered to this subscription."""
 
     def permits_delivery(self, subject: Subject) -> bool:
         """Return whether the permissions allow delivery of a message on ``subject`` (PRO-PRM-004, PRO-AUT-008)."""

@@ -29,11 +29,6 @@ def err(text: str) -> bytes:
     return b"-ERR '%b'\r\n" % text.encode("utf-8", "surrogateescape")
 
 
-def head(subject: Subject, sid: bytes) -> bytes:
-    """Return the prefix shared by all ``MSG`` frames for one subject and one subscription."""
-    return b"MSG %b %b " % (subject, sid)
-
-
 def encode_size_and_crlf(size: int) -> bytes:
     """Return the payload size and CRLF that end the control line of a ``MSG`` frame."""
     return SIZE_LINES[size] if size < SIZE_LINES_KEPT else b"%d\r\n" % size
