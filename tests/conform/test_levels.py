@@ -233,7 +233,7 @@ def test_level_option_fails_a_selection_if_jetstream_is_off(
 def test_a_level_that_stops_working_fails_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """As in release 0.2.0, the exit code is 1 until a new or an old baseline excuses the missing feature."""
+    """The exit code is 1 until a baseline excuses the missing feature."""
     foreign.disguise_in_process(monkeypatch, Change(inward=without_api("DIRECT.GET.")))
     some = [entry for entry in ENTRIES.values() if entry.area == BASICS or entry.path == "streams/direct_get"]
     monkeypatch.setattr("refjs.conform.command.corpus.choose", lambda *_: some)
@@ -243,13 +243,8 @@ def test_a_level_that_stops_working_fails_the_run(
     assert main([*run, f"--baseline={file}"]) == 0
     assert re.search(r"key-value\W+not supported", capsys.readouterr().out)
     assert main([*run, "--level=core,headers,streams"]) == 0
-    for name, code in {
-        "STR-DIR-001:missing": 0,
-        ENTRIES["streams/direct_get"].vector.id: 0,
-        "STR-DUP-001/1": 1,
-    }.items():
-        file.write_text(json.dumps({name: "known"}))
-        assert main([*run, f"--baseline={file}"]) == code
+    file.write_text(json.dumps({"STR-DUP-001/1": "known"}))
+    assert main([*run, f"--baseline={file}"]) == 1
 
 
 def _card_of(*verdicts: tuple[Verdict, str], target: str = "server") -> Report:

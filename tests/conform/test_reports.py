@@ -30,7 +30,6 @@ from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.report import truncate_rule_text
 from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.as_vector import convert_to_vector
-from refjs.conform.reports.old_rule_search import ORIGINAL_PHRASES
 from refjs.conform.reports.steps import describe_steps_to_failure
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
@@ -339,25 +338,17 @@ def test_report_on_a_naive_server_gives_rules_and_steps(tmp_path: Path, capsys: 
     assert any(truncate_rule_text(text) != text for _, text in quoted), "--verbose must quote a long rule in full"
 
 
-@pytest.mark.long
-def test_a_baseline_from_release_0_2_excuses_the_same_run(tmp_path: Path) -> None:
-    """An old baseline can be converted to the current IDs, and its reasons are kept."""
-    stored, written = Path(__file__).with_name("baseline_0_2.json"), tmp_path / "written.json"
-    globs = [*(f"STR-{group}-*/[0-9]" for group in ("BAT", "CRT", "CFG", "PRG")), "STR-FST-012/1"]
-    # This server accepts overlapping subjects, so in parallel one vector's stream could answer another's publish.
-    with evening_server.running() as server:
-        words = ["conform", "run", server.url, "--jobs", "1", *(f"--vector={glob}" for glob in globs)]
-        assert main([*words, "--baseline", str(stored), "--write-baseline", str(written)]) == 0
-    old, new = json.loads(stored.read_text()), json.loads(written.read_text())
-    assert old.keys().isdisjoint(new)
-    assert set(new.values()) <= set(old.values())
-
-
-def test_phrases_for_old_baselines_match_current_failure_messages() -> None:
-    """If a failure message is reworded, its entry in ``ORIGINAL_PHRASES`` must change too, or old baselines break."""
-    files = ("interpreter.py", "matching.py", "link.py", "differences.py")
-    source = "".join((corpus.VECTORS.parent / name).read_text(encoding="utf-8") for name in files)
-    assert [phrase for phrase in ORIGINAL_PHRASES if f'"{phrase}' not in source] == []
+def test_entries_that_match_no_failure_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """A baseline with the IDs of 0.2.0 opens and excuses nothing. The report names those IDs, and no current one."""
+    old, file = json.loads(Path(__file__).with_name("baseline_0_2.json").read_text()), tmp_path / "known.json"
+    words = ["conform", "run", "in-process", "--vector", "streams/create_unknown_field*", "--release", "2.11"]
+    assert main([*words, "--write-baseline", str(file)]) == 1
+    current = json.loads(file.read_text())
+    for entries, code in ((old, 1), (current | old, 0)):
+        file.write_text(json.dumps(entries))
+        assert main([*words, "--baseline", str(file)]) == code
+        named = capsys.readouterr().out.partition("match no failure of this run: ")[2].partition("\n")[0]
+        assert named == f"{', '.join(list(old)[:5])}, and {len(old) - 5} more that --verbose lists."
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ A baseline is a JSON object that maps names to reasons. A name has one of these 
   that the same failure in another vector still fails the run.
 - ``ID`` excuses the whole finding that has a failure with this ID.
 - ``VECTOR`` excuses the failures of a vector.
-- An ID in the format of release 0.2.0 is handled by ``old_baselines``.
 """
 
 from __future__ import annotations
@@ -21,7 +20,6 @@ from msgspec.structs import replace
 from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
 from refjs.conform.json_file import JsonFileError
-from refjs.conform.reports import old_baselines
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.severity import ORDER
@@ -57,13 +55,9 @@ def group_and_apply_baseline(
     baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
 ) -> list[Deviation]:
     """Group ``failures`` into findings, and mark the failures and findings that ``baseline`` excuses."""
-    old, by_vector = (
-        old_baselines.excused_by_old_entries(baseline, failures),
-        _excuse_listed_vectors(baseline, failures),
-    )
-    by_vector |= old_baselines.excused_by_missing_levels(baseline, failures, report)
+    by_vector = _excuse_listed_vectors(baseline, failures)
     marked = [
-        replace(each, excused=baseline.get(_baseline_entry_name(each), old.get(index, by_vector.get(index))))
+        replace(each, excused=baseline.get(_baseline_entry_name(each), by_vector.get(index)))
         for index, each in enumerate(failures)
     ]
     passes = Passes(report)
@@ -122,9 +116,11 @@ def _excuse_finding_if_in_baseline(finding: Deviation, baseline: Mapping[str, st
     return replace(finding, excused=reason, failures=failures)
 
 
-def count_legacy_id_entries(baseline: Mapping[str, str]) -> int:
-    """Return the number of entries that have a deviation ID of release 0.2.0."""
-    return sum(map(old_baselines.is_old_deviation_id, baseline))
+def find_unmatched_entries(baseline: Mapping[str, str], findings: Iterable[Deviation]) -> list[str]:
+    """Return the names in ``baseline`` that match no failure of ``findings``."""
+    failures = (each for finding in findings for each in finding.failures)
+    matched = {name for each in failures for name in (_baseline_entry_name(each), each.id, each.vector)}
+    return [name for name in baseline if name not in matched]
 
 
 def write(path: Path, findings: Iterable[Deviation]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -37,6 +37,8 @@ _CONTROL_HELP: Final = (
     " that server"
 )
 _STRICT_HELP: Final = "also fail for differences that no official client acts on, such as the wording of an error"
+
+_UNMATCHED_SHOWN: Final = 5
 
 
 def add_start_and_control_flags(options: Options) -> None:
@@ -87,13 +89,8 @@ def print_summary_and_write_files(
             console.print("Add --html FILE or --json FILE to get a script that reproduces each deviation.", style="dim")
     with Progress("Writing reports"):
         _write_report_files(args, judged, results)
-    if (old := baseline.count_legacy_id_entries(accepted)) and args.write_baseline is None:
-        console.print(
-            f"The baseline has {report.format_count_with_noun(old, 'ID')} of release 0.2, which also excuse new "
-            "failures with the same"
-            " symptom. Add --write-baseline to convert it.",
-            soft_wrap=True,
-        )
+    if unmatched := baseline.find_unmatched_entries(accepted, _all_findings(judged)):
+        console.print(_describe_unmatched_entries(unmatched, verbose=args.verbose), markup=False, soft_wrap=True)
     judged = judged.with_errors(unique_internal_errors_json(results))
     for error in judged.errors:
         console.print(
@@ -103,6 +100,14 @@ def print_summary_and_write_files(
     console.print("\n".join(map(escape_control_chars, details)), soft_wrap=True)
     console.print(verdict, style="bold", soft_wrap=True)
     return judged.exit_code
+
+
+def _describe_unmatched_entries(names: Sequence[str], *, verbose: bool) -> str:
+    shown = names if verbose else names[:_UNMATCHED_SHOWN]
+    more = f", and {len(names) - len(shown):,} more that --verbose lists" if len(shown) < len(names) else ""
+    return escape_control_chars(
+        f"These entries of the baseline match no failure of this run: {', '.join(shown)}{more}."
+    )
 
 
 def write_junit_for_unreachable_server(args: argparse.Namespace, error: Exception) -> None:
