@@ -1,4 +1,4 @@
-"""The cluster traces of refjs 0.4.0 still play, and show how a cluster differs from refjs."""
+"""Two clusters of refjs agree on the traces that hunts have found, and a faulty cluster is reported."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ import pytest
 
 from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb
-from refjs.conform.clusters.comparison import Comparison, Difference
 from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import get_nested_field
@@ -25,7 +24,7 @@ from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.trace import TraceError
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
-from refjs.testing.peer import find_nats_server
+from tests.conform.cluster_comparison.comparison import Comparison, Difference
 
 THREE: Final = Layout(servers={"n1": ("a",), "n2": ("a",), "n3": ("b",)})
 REFJS: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"
@@ -101,7 +100,9 @@ def test_a_faulty_cluster_is_reported(
     fault(target, monkeypatch)
     difference = first_difference(target, *steps)
     assert difference is not None
-    failure = failures.failure_from_cluster_diff(difference)
+    failure = failures.failure_from_cluster_diff(
+        difference.trace, difference.probe, difference.field, difference.expected, difference.actual
+    )
     described = finding_json(failure, None)
     assert words in describe_failure(failure)
     assert (described["level"], len(described["steps"])) == ("clustering", len(steps) + 1)
@@ -160,15 +161,14 @@ def test_invalid_cluster_trace_gets_a_clear_error() -> None:
         actions.cluster_trace_from_json({"layout": {"servers": {}}, "actions": [{"do": "explode"}]})
 
 
-@pytest.mark.peer
 @pytest.mark.long
-def test_the_reproduction_of_a_known_bug_of_nats_server_shows_it() -> None:
-    """STREAM.PEER.REMOVE empties a stream with one replica. This is the argument that refjs 0.4.0 has written."""
+def test_cluster_reproduction_of_0_4_0_is_undecided_and_says_what_to_do() -> None:
+    """Such a reproduction has no outcomes, so there is nothing to compare."""
     stored = actions.cluster_trace_to_json(ClusterTrace(layout=THREE, actions=[create(), PUBLISH, REMOVE_LEADER]))
     test = {"symptom": ["STREAM", "value", "state.messages", "", "lower"], "strict": False, "cluster": stored}
     assert run_reproduction_once(test, None, None).result is Result.UNDECIDED
-    attempt = run_reproduction_once(test, None, f"{shlex.quote(str(find_nats_server()))} -c {{config}}")
-    assert attempt.result is Result.SHOWN, attempt.text
+    attempt = run_reproduction_once(test, None, REFJS)
+    assert (attempt.result, "Run it with refjs 0.5.0" in attempt.text) == (Result.UNDECIDED, True)
 
 
 @pytest.mark.long

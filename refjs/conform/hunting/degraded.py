@@ -19,7 +19,6 @@ from typing import Final, NamedTuple, TypeAlias, final
 from msgspec.structs import replace
 
 from refjs.conform.clusters.actions import Action, ClusterTrace, Layout, Outcomes, Verb
-from refjs.conform.clusters.comparison import Difference
 from refjs.conform.clusters.lanes import play_lanes
 from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import ADVISORIES, UNAVAILABLE, Probe, get_nested_field
@@ -68,7 +67,7 @@ def describe_lane_failure(trace: ClusterTrace, *, is_fix: bool = False) -> Devia
         expected, actual = actual, expected
     field = next(iter(diff_message_parts({"json": exact_pattern(expected)}, {"json": actual}, {})))
     probe = Probe(last.subject, last.server) if last.do is Verb.LOOK else None
-    return failures.failure_from_cluster_diff(Difference(trace, probe, field, expected, actual, 0))
+    return failures.failure_from_cluster_diff(trace, probe, field, expected, actual)
 
 
 class _Suspect(NamedTuple):

@@ -21,8 +21,6 @@ from msgspec.structs import replace
 from refjs.conform import vector
 from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
-from refjs.conform.clusters.comparison import Comparison
-from refjs.conform.clusters.servers import Processes
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
@@ -34,6 +32,7 @@ from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, T
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import TargetError
+from refjs.conform.matching import Json
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.redaction import Secrets
 from refjs.conform.reports import failures
@@ -188,31 +187,17 @@ def _reproduce_in_cluster(test: Mapping[str, Any], url: str | None, start: str |
         release = probe_version_and_features(link_factory(server.target), test.get("release")).checked_as
     target = Target("", profile(release), strict=bool(test.get("strict")), commands=[start])
     try:
-        return _replay_stored_actions(test, target) if "cluster" in test else _replay_on_cluster(test, target)
+        return _replay_lane(test["cluster"], start) if "cluster" in test else _replay_on_cluster(test, target)
     except ClusterCrashError as crash:
         return Attempt(Result.SHOWN, str(crash), crash.log)
 
 
-def _replay_stored_actions(test: Mapping[str, Any], target: Target) -> Attempt:
-    """Play a lane, or a cluster trace of refjs 0.4.0. Only a difference after its last action counts."""
-    stored, found = actions.cluster_trace_from_json(test["cluster"]), list[Deviation]()
-    if stored.outcomes is not None:
-        return _replay_lane(stored, stored.outcomes, target.commands[0])
-    with closing(Processes(stored.layout, target.commands[0])) as servers:
-        servers.start_all_servers()
-        try:
-            for difference in Comparison(servers, target.profile, strict=target.strict).play(stored.actions):
-                found.append(failures.failure_from_cluster_diff(difference))
-                if list(symptom_of(found[-1])) == test["symptom"]:
-                    break
-        finally:
-            if (log := servers.group.crash_log()) is not None:
-                raise ClusterCrashError(log, (), is_control=False)
-    return _classify_reproduction_result(test, found, is_complete=False)
-
-
-def _replay_lane(lane: actions.ClusterTrace, known: actions.Outcomes, command: str) -> Attempt:
+def _replay_lane(stored: Json, command: str) -> Attempt:
     """Play a lane on a degraded cluster. The lane of a crash has no outcomes to compare."""
+    lane = actions.cluster_trace_from_json(stored)
+    known = lane.outcomes
+    if known is None:
+        return Attempt(Result.UNDECIDED, "refjs 0.4.0 wrote this reproduction. Run it with refjs 0.5.0, or hunt again.")
     outcome = play_on_processes(command, lane.layout, [lane.actions])[0][-1]
     if known.control in (None, outcome):
         return _CORRECT

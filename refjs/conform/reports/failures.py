@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.conform.clusters.actions import ClusterTrace
-from refjs.conform.clusters.comparison import Difference
+from refjs.conform.clusters.views import Probe
 from refjs.conform.deviation import Deviation
 from refjs.conform.differences import FieldDifference, diff_message_parts, exact_pattern, example_of_expected_message
 from refjs.conform.endpoint import PUBLISH
@@ -266,19 +266,20 @@ def failure_from_crash(
 # ------------------------------------------------------------------------------------------------------ clusters
 
 
-def failure_from_cluster_diff(difference: Difference) -> Deviation:
-    """Return the failure for a difference between a cluster and refjs."""
-    trace, probe = difference.trace, difference.probe
+def failure_from_cluster_diff(
+    trace: ClusterTrace, probe: Probe | None, field: FieldDifference, expected: Json, actual: Json
+) -> Deviation:
+    """Return the failure for a view that differs after ``trace``. Without ``probe``, the view is the last reply."""
     common = Deviation(
         rules=(),
         title="" if probe is None else probe.target_name,
         operations=trace,
         lane="" if probe is None else probe.name,
-        reference=[difference.expected],
-        answer=[difference.actual],
+        reference=[expected],
+        answer=[actual],
         needs=_NEEDS[Need.CLUSTER],
     )
-    return _add_id_and_severity(_build_failure_from_difference(common, difference.field))
+    return _add_id_and_severity(_build_failure_from_difference(common, field))
 
 
 def failure_from_cluster_crash(trace: ClusterTrace, log: str) -> Deviation:

@@ -12,20 +12,19 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout, Verb
 from refjs.conform.clusters.operator import API, Operator
-from refjs.conform.clusters.overview import Overview
 from refjs.conform.clusters.servers import Cores, Servers
 from refjs.conform.clusters.views import (
     UNAVAILABLE,
     Probe,
-    Viewer,
     get_nested_field,
     group_member_names,
-    probes_for_cluster,
 )
 from refjs.conform.differences import FieldDifference, diff_message_parts, exact_pattern
 from refjs.conform.matching import Json
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from tests.conform.cluster_comparison.overview import Overview
+from tests.conform.cluster_comparison.viewer import Viewer, probes_for_cluster
 
 PATIENCE: Final[Nanos] = 45 * SECOND
 """How long the cluster under test may take to show a view. It may need several elections, one after another."""
