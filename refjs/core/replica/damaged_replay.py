@@ -142,7 +142,7 @@ class Replay:
         replica.apply(entry)
         if store.failed_reads != failed_reads and store.last_seq > before:
             replica.apply(TrimRange(before + 1, store.last_seq + 1, 0))
-            replica.stream.count_lost(list(range(before + 1, store.last_seq + 1)))
+            replica.stream.record_unknown_losses(list(range(before + 1, store.last_seq + 1)))
             self.stop_trusting_state()
 
     def _adopt_if_newer(self, config: bytes, revision: int) -> None:

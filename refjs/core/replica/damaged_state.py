@@ -7,6 +7,7 @@ from typing import Final
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.codec import CorruptData, Reader
+from refjs.core.stream.lost_totals import UNKNOWN_SUBJECT
 from refjs.core.stream.snapshot import read_truncated_stream
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import Seq
@@ -25,7 +26,7 @@ def drop_lost_references(replica: Replica) -> str:
     for seq in [seq for seq in stream.schedules.fired if seq not in store]:
         del stream.schedules.fired[seq]
     recount_consumer_pending(replica)
-    stream.count_lost(store.lost)
+    stream.record_unknown_losses(store.lost)
     return f"its index is damaged: messages {format_ranges(store.lost)} are lost"
 
 
@@ -55,6 +56,8 @@ def rebuild_from_truncated_snapshot(data: bytes, entries: list[bytes], profile: 
     revision, restoring = reader.u64(), reader.read_bool()
     stream, lost = read_truncated_stream(reader, profile)
     last = stream.store.last_seq
+    if stream.config.allow_msg_counter and lost <= last:
+        stream.lost_totals.add(UNKNOWN_SUBJECT, last)
     replica = Replica(stream.config, stream.created, profile)
     replica.revision, replica.restoring, replica.stream = revision, restoring, stream
     codec = GroupCodec()

@@ -721,8 +721,10 @@ class Replica:
         for name in sorted(self.consumers):
             yield from write_consumer_in_steps(writer, self.consumers[name])
         self.positions.encode_into(writer)
-        if self.begun:  # Without this part, the servers of store format 10 can read the state.
+        if self.begun or self.stream.lost_totals.seqs:  # Without this part, servers of format 10 can read the state.
             writer.write_blob_list(list(self.begun))
+        if self.stream.lost_totals.seqs:
+            self.stream.lost_totals.encode_into(writer)
 
     @classmethod
     def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
@@ -739,6 +741,8 @@ class Replica:
         replica.positions = Positions.decode_from(reader)
         if not reader.at_end():
             replica.begun = {each: decode_long_removal(each) for each in reader.read_blob_list()}
+        if not reader.at_end():
+            stream.lost_totals.decode_from(reader)
         reader.end()
         return replica
 

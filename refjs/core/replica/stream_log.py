@@ -51,6 +51,7 @@ from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.profile import Profile
+from refjs.core.types.rules_level import LATEST_RULES
 from refjs.core.types.steps import WHOLE_TURN, Steps, finish
 from refjs.core.types.units import Nanos, Seq
 
@@ -230,7 +231,7 @@ class StreamLog(Log[GroupEntry]):
             ]
             lost = [message.seq for message in messages if message.find_loss() is not None]
             for seq in lost:
-                self.replica.apply(MessageLost(seq, self.replica.stream.timestamp))
+                self.replica.apply(MessageLost(seq, self.replica.stream.timestamp, rules=LATEST_RULES))
             if lost:
                 is_any = True
                 self._queue_log_message(Level.ERROR, f"{what}; {_describe_sequences(lost)} lost")

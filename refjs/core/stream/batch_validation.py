@@ -67,9 +67,10 @@ def check_counters(stream: Stream, messages: list[Publish]) -> ApiError | None:
 def _check_counter_has_valid_total(stream: Stream, message: Publish) -> ApiError | None:
     """Reject an increment if the last message on its subject has no total."""
     last = stream.last_message_on_subject(message.subject) if stream.config.allow_msg_counter else None
-    if last is not None and (last.find_loss() is not None or counter.value_from_message(last) is None):
+    lost = stream.lost_totals.check_total(message.subject, last)
+    if lost is None and last is not None and counter.value_from_message(last) is None:
         return table.MESSAGE_COUNTER_BROKEN
-    return None
+    return lost
 
 
 def fast_batch_rejection(stream: Stream, message: Publish, outcome: Refused | Duplicate) -> Refused | Duplicate:

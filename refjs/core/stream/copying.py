@@ -47,7 +47,7 @@ def copy(
     if error is not None:
         return Refused(error)
     if stream.config.allow_msg_counter and wanted:
-        counted = build_sourced_increment(stream.last_message_on_subject(entry.subject), entry)
+        counted = build_sourced_increment(stream.last_message_on_subject(entry.subject), entry, stream.lost_totals)
         if isinstance(counted, ApiError):
             return Refused(counted)
         entry = counted
@@ -87,7 +87,7 @@ def _check_copied_message(stream: Stream, entry: Publish, rollup: bytes, *, mirr
     if 0 <= config.max_msg_size < len(entry.body):
         return table.STREAM_MESSAGE_EXCEEDS_MAXIMUM
     if config.allow_msg_counter and not mirrored:
-        counted = build_sourced_increment(stream.last_message_on_subject(entry.subject), entry)
+        counted = build_sourced_increment(stream.last_message_on_subject(entry.subject), entry, stream.lost_totals)
         if isinstance(counted, ApiError):
             return counted
     refused = stream.check_room(entry, rolls_up=rollup != b"")

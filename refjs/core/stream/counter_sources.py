@@ -13,7 +13,8 @@ from typing import Final, TypeAlias
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.stream import counter
-from refjs.core.stream.entries import Publish, with_body
+from refjs.core.stream.entries import Publish, Refused, with_body
+from refjs.core.stream.lost_totals import LostTotals
 from refjs.core.types.json_syntax import normalize_surrogates
 from refjs.core.types.json_text import quote
 from refjs.core.types.message import StoredMessage
@@ -27,7 +28,19 @@ _SUBJECT_AT: Final = 4
 _Sums: TypeAlias = dict[str, dict[str, str]]
 
 
-def build_sourced_increment(last: StoredMessage | None, entry: Publish) -> Publish | ApiError:
+def build_increment(
+    last: StoredMessage | None, entry: Publish, increment: bytes, losses: LostTotals
+) -> Publish | Refused:
+    """Return the message that adds a client's increment to the total in ``last``, the last message on its subject."""
+    error = losses.check_total(entry.subject, last)
+    payload = counter.add(last, increment) if error is None else None
+    if payload is None:
+        return Refused(error or table.MESSAGE_COUNTER_BROKEN)
+    block = _carry_over_sources_header(last, entry.body[: entry.header_size])
+    return with_body(entry, len(block), block + payload)
+
+
+def build_sourced_increment(last: StoredMessage | None, entry: Publish, losses: LostTotals) -> Publish | ApiError:
     """Return the message that adds a sourced counter value to the local total, or an error if that is not possible.
 
     ``last`` is the last stored message on the counter's subject.
@@ -37,8 +50,10 @@ def build_sourced_increment(last: StoredMessage | None, entry: Publish) -> Publi
         return table.MESSAGE_INCR_MISSING
     value = counter.value_from_payload(entry.body[entry.header_size :])
     origin = (headers.get(block, _ORIGIN) or b"").decode(errors="replace").split(" ")
-    if value is None or len(origin) <= _SUBJECT_AT or (last is not None and last.find_loss() is not None):
+    if value is None or len(origin) <= _SUBJECT_AT:
         return table.MESSAGE_COUNTER_BROKEN
+    if error := losses.check_total(entry.subject, last):
+        return error
     sums = {} if last is None else _parse_counter_sources_header(last.headers())
     of_origin = sums.setdefault(origin[0], {})
     before = counter.parse_integer(of_origin.get(origin[_SUBJECT_AT], "0").encode())
@@ -53,7 +68,7 @@ def build_sourced_increment(last: StoredMessage | None, entry: Publish) -> Publi
     return with_body(entry, len(block), block + payload)
 
 
-def carry_over_sources_header(last: StoredMessage | None, block: bytes) -> bytes:
+def _carry_over_sources_header(last: StoredMessage | None, block: bytes) -> bytes:
     """Return the headers of a client's increment, with the ``Nats-Counter-Sources`` header of ``last`` added."""
     known = None if last is None else headers.get(last.headers(), HEADER)
     return block if known is None else _set_counter_sources_header(block, known)

@@ -12,7 +12,15 @@ from typing import Final, TypeAlias, assert_never, final
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at, zigzag_encode
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_6, RULES_9, RULES_10, RulesLevel, kind_for_rules
+from refjs.core.types.rules_level import (
+    ORIGINAL_RULES,
+    RULES_6,
+    RULES_9,
+    RULES_10,
+    RULES_11,
+    RulesLevel,
+    kind_for_rules,
+)
 from refjs.core.types.units import Nanos, Seq, Subject
 
 
@@ -140,14 +148,16 @@ class Fire:
 class MessageLost:
     """A log entry that removes the message at ``seq`` because the message cannot be read from disk.
 
-    An unreadable message is removed even if the stream's configuration denies deletes.
+    An unreadable message is removed even if the stream's configuration denies deletes. From ``RULES_11``, a counter
+    remembers the loss of its latest total.
     """
 
-    __slots__ = ("seq", "timestamp")
+    __slots__ = ("rules", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.timestamp = timestamp
+        self.rules = rules
 
 
 @final
@@ -205,7 +215,6 @@ _PURGE: Final = 3
 _DELETE: Final = 4
 _CONFIGURE: Final = 5
 _FIRE: Final = 6
-_MESSAGE_LOST: Final = 7
 _FIRE_AT: Final = 8
 _PURGE_RANGE: Final = 10
 _TRIM_RANGE: Final = 11
@@ -214,6 +223,7 @@ _PUBLISH_ENDING: Final = 16
 _FIRE_ENDING: Final = 17
 _EXPIRE_KINDS: Final = {_EXPIRE: ORIGINAL_RULES, 14: RULES_9, 18: RULES_10}
 _CONFIGURE_KINDS: Final = {_CONFIGURE: ORIGINAL_RULES, 15: RULES_9, 19: RULES_10}
+_LOST_KINDS: Final = {7: ORIGINAL_RULES, 20: RULES_11}
 _ERASE_KINDS: Final = {9: ORIGINAL_RULES, 13: RULES_6}
 _ONE_BYTE: Final = 0x80
 """A number below this limit is encoded as one byte."""
@@ -268,7 +278,7 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.u64(entry.seq)
             writer.i64(entry.timestamp)
         case MessageLost():
-            writer.u64(_MESSAGE_LOST)
+            writer.u64(kind_for_rules(_LOST_KINDS, entry.rules))
             writer.u64(entry.seq)
             writer.i64(entry.timestamp)
         case TrimRange():
@@ -368,8 +378,8 @@ def _read_removal_entry(reader: Reader, kind: int) -> Removal:
         return DeleteMessage(reader.u64(), reader.i64())
     if kind in _ERASE_KINDS:
         return DeleteMessage(reader.u64(), reader.i64(), erases=True, rules=_ERASE_KINDS[kind])
-    if kind == _MESSAGE_LOST:
-        return MessageLost(reader.u64(), reader.i64())
+    if kind in _LOST_KINDS:
+        return MessageLost(reader.u64(), reader.i64(), rules=_LOST_KINDS[kind])
     if kind == _TRIM_RANGE:
         last, timestamp = reader.u64(), reader.i64()
         return TrimRange(reader.u64(), last + 1, timestamp)

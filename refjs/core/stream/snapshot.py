@@ -125,6 +125,8 @@ def copy_to_body_store(stream: Stream, body_store: BodyStore) -> tuple[Stream, l
             twin = StoredMessage(message.seq, message.ts, message.subject, message.header_size, message.body)
         except LostMessage as error:
             lost.append(str(error))
+            if stream.is_latest_total(message):
+                copy.lost_totals.add(message.subject, message.seq)
             continue
         new.pass_over(twin.seq)
         new.add(twin)

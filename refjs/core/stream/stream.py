@@ -16,7 +16,7 @@ from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.stream import counter, schedules
-from refjs.core.stream.counter_sources import build_sourced_increment, carry_over_sources_header
+from refjs.core.stream.counter_sources import build_increment, build_sourced_increment
 from refjs.core.stream.duplicate_window import DuplicateWindow, hash_msg_id, is_hashed_msg_id
 from refjs.core.stream.entries import (
     Configure,
@@ -43,6 +43,7 @@ from refjs.core.stream.expected_subjects import ExpectedSubjects
 from refjs.core.stream.expiry import INVALID, NO_TTL, Expiry
 from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, find_limit_error, is_enforced
+from refjs.core.stream.lost_totals import UNKNOWN_SUBJECT, LostTotals
 from refjs.core.stream.publish_headers import ABSENT, Conditions, parse_publish_conditions
 from refjs.core.stream.schedules import Schedules
 from refjs.core.stream.search import list_matching_seqs, literal_prefix
@@ -54,7 +55,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER, StreamState
-from refjs.core.types.rules_level import RULES_6, RULES_9, RULES_10, RulesLevel
+from refjs.core.types.rules_level import RULES_6, RULES_9, RULES_10, RULES_11, RulesLevel
 from refjs.core.types.steps import Steps, finish, split_into_chunks
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
@@ -91,6 +92,7 @@ class Stream:
         self.lost: list[Seq] = []
         """The most recent messages that were removed since the server started because no disk could read them."""
         self.lost_bytes = 0
+        self.lost_totals = LostTotals()
         self.has_lost_store = False
         """Whether the server has found none of the stream's files at its start, so the lost sequences are unknown."""
         self.timestamp: Nanos = created
@@ -409,7 +411,7 @@ class Stream:
         if conditions is None or not conditions.increment or not self.profile.counters:
             return entry
         if conditions.source:
-            sourced = build_sourced_increment(self.last_message_on_subject(entry.subject), entry)
+            sourced = build_sourced_increment(self.last_message_on_subject(entry.subject), entry, self.lost_totals)
             return sourced if isinstance(sourced, Publish) else entry
         if self.check_increment(entry, conditions) is not None:
             return entry
@@ -417,12 +419,7 @@ class Stream:
         return stored if isinstance(stored, Publish) else entry
 
     def _build_counter_total_message(self, entry: Publish, increment: bytes) -> Publish | Refused:
-        last = self.last_message_on_subject(entry.subject)
-        payload = counter.add(last, increment) if last is None or last.find_loss() is None else None
-        if payload is None:
-            return Refused(table.MESSAGE_COUNTER_BROKEN)
-        block = carry_over_sources_header(last, entry.body[: entry.header_size])
-        return with_body(entry, len(block), block + payload)
+        return build_increment(self.last_message_on_subject(entry.subject), entry, increment, self.lost_totals)
 
     def _remember(self, conditions: Conditions | None, seq: Seq, timestamp: Nanos) -> None:
         self.last_msg_id = b"" if conditions is None else conditions.msg_id
@@ -529,9 +526,10 @@ class Stream:
         seq, refused = entry.seq, self._check_purge_allowed()
         if refused is not None:
             return refused
+        if seq > LAST_START and self.is_emptied_by_purge(entry):
+            return Refused(table.STREAM_PURGE_FAILED.filled(START_TOO_FAR))
+        self.lost_totals.accept_purged(entry)
         if self.is_emptied_by_purge(entry):
-            if seq > LAST_START:
-                return Refused(table.STREAM_PURGE_FAILED.filled(START_TOO_FAR))
             self.schedules = Schedules()
             self.expiry.on_all_messages_removed()
             return Removed(self.store.clear(seq))
@@ -545,11 +543,24 @@ class Stream:
 
     def _remove_lost_message(self, entry: MessageLost) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
-        before = self.store.bytes
-        self.remove(entry.seq)
-        if self.store.bytes < before:
+        before, message = self.store.bytes, self.store.get(entry.seq)
+        if message is not None:
+            if entry.rules >= RULES_11 and self.is_latest_total(message):
+                self.lost_totals.add(message.subject, entry.seq)
+            self._remove_message(message)
             self.count_lost([entry.seq], before - self.store.bytes)
         return Removed(1)
+
+    def is_latest_total(self, message: StoredMessage) -> bool:
+        """Return whether a stored message holds the current value of a counter."""
+        chain = self.store.subjects.get(message.subject) if self.config.allow_msg_counter else None
+        return chain is not None and chain.newest_seq == message.seq
+
+    def record_unknown_losses(self, seqs: list[Seq]) -> None:
+        """Record the loss of messages whose subjects are unknown."""
+        self.count_lost(seqs)
+        if self.config.allow_msg_counter:
+            self.lost_totals.add(UNKNOWN_SUBJECT, max(seqs))
 
     def count_lost(self, seqs: list[Seq], size: int = 0) -> None:
         """Add messages of ``size`` bytes in total to the losses that STREAM.INFO reports (STR-INF-002)."""
@@ -606,6 +617,8 @@ class Stream:
         seq = entry.seq
         if self.config.sealed:
             return Refused(table.STREAM_SEALED)
+        if self.lost_totals.accept_deleted(seq):
+            return Removed(0)
         if self.config.deny_delete:
             return Refused(table.STREAM_MSG_DELETE_FAILED.filled("message delete not permitted"))
         message = self.store.get(seq)
@@ -696,7 +709,7 @@ class Stream:
         The sequences of lost messages are never assigned to new messages.
         """
         if self.store.last_seq < last_seq:
-            self.count_lost(list(range(max(self.store.last_seq, last_seq - LOST_MAX) + 1, last_seq + 1)))
+            self.record_unknown_losses(list(range(max(self.store.last_seq, last_seq - LOST_MAX) + 1, last_seq + 1)))
             self.store.pass_over(last_seq)
             self.store.skip(self.timestamp)
 

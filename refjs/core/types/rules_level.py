@@ -37,6 +37,7 @@ RULES_11: Final = 11
 An ack under the policy ``all`` keeps the ack floor below every unacknowledged delivery (CON-ACK-004).
 A copied message has its origin's time, and a mirror remembers the sequences that it skips. Both serve to recognise a
 reused sequence (STR-SRC-015).
+A counter remembers the loss of its latest total (STR-CTR-006).
 """
 
 REQUIRED_RULES: Final = RULES_10

@@ -305,7 +305,7 @@ def test_a_lost_schedule_can_be_cancelled() -> None:
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-001")
 @pytest.mark.parametrize("later", [0, 1], ids=["last entry", "earlier entry"])
 def test_replayed_increment_of_a_lost_total_is_lost_instead_of_changed(later: int) -> None:
-    """The loss is logged only once, and the counter refuses increments until its damaged total is deleted."""
+    """The loss is logged only once, and the counter refuses increments until both lost totals are deleted."""
     server, disk = _with_counter()
     _publish(server, b"s.a", b"", Incr="4")
     for _ in range(later):
@@ -316,15 +316,16 @@ def test_replayed_increment_of_a_lost_total_is_lost_instead_of_changed(later: in
 
     assert f"messages {'3 to 4' if later else '3'} are lost, because they depend on damaged data" in line
     assert _errors(server) == [line]
-    assert "error" in _publish(server, b"s.a", b"", Incr="8")
-    request(server, b"$JS.API.STREAM.MSG.DELETE.S", {"seq": 2, "no_erase": True})
+    for seq in (2, 3 + later):
+        assert "error" in _publish(server, b"s.a", b"", Incr="8")
+        request(server, b"$JS.API.STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})
     assert _publish(server, b"s.a", b"", Incr="8") == {"stream": "S", "seq": 4 + later, "val": "9"}
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-002")
 @pytest.mark.parametrize("is_last", [True, False], ids=["last entry", "earlier entry"])
 def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_last: bool) -> None:
-    """The server keeps the unreadable total, and the refused increment uses no sequence."""
+    """The server removes the unreadable total, and the refused increment uses no sequence."""
     server, disk = _with_counter()
     _lose(server, disk, b"SECOND")
     assert "error" in _publish(server, b"s.a", b"", Incr="4")
@@ -333,26 +334,59 @@ def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_
     _publish(server, b"s.b", b"", Incr="1")
     server.restart()
 
-    assert _subjects(server) == {"s.a": 2, "s.b": 1}
-    assert _extent(server) == (3, 3)
+    assert _subjects(server) == {"s.a": 1, "s.b": 1}
+    assert _extent(server) == (2, 3)
 
 
-@pytest.mark.req("STR-CTR-002")
-@pytest.mark.parametrize("no_erase", [True, False])
-def test_counter_with_a_damaged_total_refuses_increments_until_the_total_is_deleted(*, no_erase: bool) -> None:
-    """Neither a refused increment, a get nor a restart lets the counter continue from an older total."""
-    server, disk = _with_counter()
+@pytest.mark.req("STR-CTR-006")
+@pytest.mark.parametrize("loss", ["read by an increment", "read by a consumer", "its file", "after the checkpoint"])
+@pytest.mark.parametrize(
+    ("remedy", "body", "total"),
+    [(b"MSG.DELETE", {"seq": 2}, "5"), (b"MSG.DELETE", {"seq": 2, "no_erase": True}, "5"), (b"PURGE", {}, "4")],
+)
+def test_counter_that_lost_its_total_refuses_increments_until_the_loss_is_accepted(
+    loss: str, remedy: bytes, body: dict[str, object], total: str
+) -> None:
+    """Neither a refused increment, a batch nor a restart lets the counter continue from an older total."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    config = {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True, "allow_atomic": True, "deny_delete": True}
+    request(server, b"$JS.API.STREAM.CREATE.S", config)
+    _publish(server, b"s.a", b"", Incr="1")
+    _write_state(server)
+    _publish(server, b"s.a", b"", Incr="2", Note="SECOND")
+    if loss == "after the checkpoint":
+        request(server, b"$JS.API.STREAM.PURGE.S", {"filter": "s.none"})  # The damage is not at the end of the log.
+    else:
+        _write_state(server)
+        _write_state(server)
+    if loss == "its file":
+        for name in [name for name in disk.list("streams/") if b"SECOND" in disk.read(name)]:
+            disk.replace(name, b"")
     _lose(server, disk, b"SECOND")
-    for _ in range(2):
-        for _ in range(2):
-            assert "error" in _publish(server, b"s.a", b"", Incr="4")
-            assert "error" in request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": "s.a"})
-        assert "the counter 's.a' refuses increments until you delete that message" in _errors(server)[-1]
-        assert request(server, b"$JS.API.STREAM.INFO.S")["state"]["lost"]["msgs"] == [2]
+    if loss == "read by a consumer":
+        request(server, b"$JS.API.CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
+        _answers(server, (b"$JS.API.CONSUMER.MSG.NEXT.S.C", {"batch": 2, "no_wait": True}))
+    for batch in ({}, {}, {"Batch_Id": "b", "Batch_Sequence": "1", "Batch_Commit": "1"}):
+        assert "delete message 2 to continue" in str(_publish(server, b"s.a", b"", Incr="4", **batch).get("error"))
         server.restart()
 
-    request(server, b"$JS.API.STREAM.MSG.DELETE.S", {"seq": 2, "no_erase": no_erase})
-    assert _publish(server, b"s.a", b"", Incr="4")["val"] == "5"
+    assert request(server, b"$JS.API.STREAM.%b.S" % remedy, body)["success"]
+    server.restart()
+    assert _publish(server, b"s.a", b"", Incr="4")["val"] == total
+
+
+@pytest.mark.req("STR-CTR-006")
+def test_lost_total_blocks_only_its_own_counter_until_its_subject_is_purged() -> None:
+    """A purge that keeps a message, or that has another subject, does not start the counter again."""
+    server, disk = _with_counter()
+    _lose(server, disk, b"SECOND")
+    for purge in ({"filter": "s.b"}, {"filter": "s.a", "keep": 1}, {"filter": "s.a", "seq": 2}, {"filter": "s.*"}):
+        assert "error" in _publish(server, b"s.a", b"", Incr="4")
+        assert "val" in _publish(server, b"s.b", b"", Incr="1")
+        request(server, b"$JS.API.STREAM.PURGE.S", purge)
+
+    assert _publish(server, b"s.a", b"", Incr="4")["val"] == "4"
 
 
 def _with_counter() -> tuple[VirtualServer, MemoryDisk]:

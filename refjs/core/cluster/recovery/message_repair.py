@@ -172,7 +172,7 @@ def store_received_bodies(logs: ClusterLogs, group: Group, host: StreamHost, not
         logs.queue_group_log_line(group, Level.ERROR, text)
         for seq in lost:
             work.unreadable[seq] = set()
-            host.propose(MessageLost(seq, host.timestamp()))
+            host.propose(MessageLost(seq, host.timestamp(), rules=host.engine.cluster_view.rules))
 
 
 def ask_if_peers_broken(logs: ClusterLogs, group: Group) -> bool:

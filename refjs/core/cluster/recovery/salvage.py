@@ -16,6 +16,7 @@ from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.replica import Replica
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.rules_level import RULES_11
 from refjs.core.types.units import Seq
 
 
@@ -64,6 +65,8 @@ def apply_readable_entries(
             replica.applies_format_5 = group.is_of_format_5(entry)
             replay.apply_entry(codec.decode(entry.data), None if fact is None else fact.after)
     replay.finish(hidden)
+    if host.engine.cluster_view.rules < RULES_11:  # An older server could not read this part of the checkpoint.
+        replica.stream.lost_totals.seqs.clear()
     if replica.erased or bodies.segments.usage.is_erasing:
         bodies.mark_for_erasure(replica.erased)
         bodies.move_messages_before_erase(replica.stream.store)

@@ -151,7 +151,7 @@ class LostCopies:
 
         if seq in self._group.replica.stream.store:
             self._engine.log(Level.ERROR, f"{self._label()}: {self._wanted[seq].reason}")
-        self._group.propose(MessageLost(seq, self._group.timestamp()), finish)
+        self._group.propose(MessageLost(seq, self._group.timestamp(), rules=self._engine.cluster_view.rules), finish)
 
     def _finish(self, seq: Seq) -> None:
         self._wanted.pop(seq, None)

@@ -38,7 +38,7 @@ from refjs.core.jetstream.streams.batch_entries import (
     propose_fast_message,
 )
 from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
-from refjs.core.jetstream.streams.counter_totals import check_total_readable, keep_if_latest_total, report_total_if_lost
+from refjs.core.jetstream.streams.counter_totals import check_total_readable, remove_total_if_lost
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
@@ -429,8 +429,8 @@ class StreamHost(ServedStream):
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := validate_no_interest_message(self.replica, message)) is not None:
             self._refuse_publish(reply, refused)
-        elif config.allow_msg_counter and report_total_if_lost(self, self.assignment, subject):
-            self._refuse_publish(reply, table.MESSAGE_COUNTER_BROKEN)
+        elif config.allow_msg_counter and (lost := remove_total_if_lost(self, self.assignment, subject)) is not None:
+            self._refuse_publish(reply, lost)
         else:
             self._propose_messages(message, [reply])
 
@@ -471,11 +471,9 @@ class StreamHost(ServedStream):
     def remove_unreadable_message(self, loss: LostMessage) -> None:
         """Log that a message cannot be read from disk, and remove the message if no replica or origin has a copy."""
         is_requested = self.engine.logs.gives_up(self.assignment, self.replica, loss)
-        if is_requested or keep_if_latest_total(self.engine, self.replica, self.assignment, loss):
-            return
-        if not self._sources.take_over_lost_copy(loss):
+        if not is_requested and not self._sources.take_over_lost_copy(loss):
             self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
-            self.propose(MessageLost(loss.seq, self.timestamp()))
+            self.propose(MessageLost(loss.seq, self.timestamp(), rules=self.engine.cluster_view.rules))
 
     def try_replace_damaged_index(self, error: LostBodyError) -> bool:
         return self.engine.logs.replaces_index(self.assignment, str(error))
