@@ -12,6 +12,7 @@ from benchmarks.generated import put
 from sim.commands.plan_page import update_generated_block
 from sim.histories.records import Record
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
+from tests.tools.client_findings import format_client_findings
 from tests.tools.tidy import ROOT
 
 FOLDER: Final = ROOT / "docs" / "lists"
@@ -119,6 +120,7 @@ def format_scenarios() -> str:
 
 
 PAGES: Final[Mapping[str, Callable[[str], str]]] = {
+    "client-findings.md": lambda text: put(text, "list", format_client_findings()),
     "differences.md": lambda text: put(text, "list", format_differences()),
     "history-records.md": lambda text: put(text, "list", format_history_records()),
     "nats-server-bugs.md": lambda text: put(text, "list", format_bugs()),
