@@ -34,11 +34,8 @@ from benchmarks.cases import (
     Target,
     targets,
 )
-from benchmarks.cost import Cost, costs
 from benchmarks.generated import put, put_headlines
 from benchmarks.inprocess import Figure, figures, with_compiled
-from benchmarks.waiting import Row as WaitingRow
-from benchmarks.waiting import measure_waits
 from refjs.support.vocabulary import STANDARD_OUTPUT, add_json_or_file_option, write_json
 from refjs.testing.peer import RefjsServer, ServerNotReadyError, ServerProcess, find_nats_server
 
@@ -48,7 +45,7 @@ PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 REFERENCE: Final = "nats-server"
 _REPETITIONS: Final = 5
 _QUICK_REPETITIONS: Final = 1
-_PARTS: Final = ("nats-bench", "server", "distance", "in-process", "costs", "waiting")
+_PARTS: Final = ("nats-bench", "server", "distance", "in-process")
 """The tables. Each is a generated block of ``PAGE``, which can be measured and written without the others."""
 
 
@@ -96,8 +93,6 @@ def run(arguments: argparse.Namespace) -> int:
     inside = figures(only, quick=quick) if "in-process" in parts else []
     if inside and (COMPILED / ".compiled").exists():
         inside = with_compiled(inside, COMPILED, only, quick=quick)
-    operations = costs(only, quick=quick) if "costs" in parts else []
-    waiting = measure_waits(found, only, quick=quick) if "waiting" in parts else []
     names, rows = [target.name for target in found], of_tool + own + distant
     if rows:
         console.print(_table(rows, names))
@@ -106,14 +101,8 @@ def run(arguments: argparse.Namespace) -> int:
         console.print(
             f"  {figure.name:<47}{_shown(figure.value):>9} {figure.unit:<13}{compiled}", highlight=False, soft_wrap=True
         )
-    for cost in operations:
-        console.print(
-            f"  {cost.name:<63}{cost.few:7.1f}{cost.many:8.1f} µs  x{cost.ratio:.2f}", highlight=False, soft_wrap=True
-        )
-    for line in _waits(waiting, names):
-        console.print(line, highlight=False, soft_wrap=True, markup=False)
     if arguments.json is not None:
-        text = json.dumps(_as_json(rows, inside, operations, waiting, machine), indent=2) + "\n"
+        text = json.dumps(_as_json(rows, inside, machine), indent=2) + "\n"
         write_json(arguments.json, text)
     if arguments.write:
         tables = (
@@ -121,8 +110,6 @@ def run(arguments: argparse.Namespace) -> int:
             _rows(own, names),
             _rows(distant, names),
             _inside(inside),
-            _operations(operations),
-            _waits(waiting, names),
         )
         _write(dict(zip(_PARTS, tables, strict=True)), machine)
     return 1 if any(row.problems for row in rows) else 0
@@ -219,9 +206,7 @@ def _shown(figure: float) -> str:
     return f"{figure:,.0f}" if figure >= 100 else f"{figure:.3g}"  # noqa: PLR2004 (three digits say enough)
 
 
-def _as_json(
-    rows: list[Row], inside: list[Figure], operations: list[Cost], waiting: list[WaitingRow], machine: dict[str, str]
-) -> object:
+def _as_json(rows: list[Row], inside: list[Figure], machine: dict[str, str]) -> object:
     return {
         "environment": machine,
         "rows": [
@@ -236,8 +221,6 @@ def _as_json(
             for row in rows
         ],
         "in_process": [figure._asdict() for figure in inside],
-        "waiting": {row.name: {name: waits._asdict() for name, waits in row.figures.items()} for row in waiting},
-        "costs": [{**cost._asdict(), "ratio": cost.ratio} for cost in operations],
     }
 
 
@@ -280,22 +263,3 @@ def _inside(figures_taken: list[Figure]) -> list[str]:
         compiled = "-" if figure.compiled is None else _shown(figure.compiled)
         rows.append(f"| {figure.name} | {figure.unit} | {_shown(figure.value)} | {compiled} |")
     return ["| in one process | unit | interpreted | compiled |", "| --- | --- | ---: | ---: |", *rows]
-
-
-def _operations(taken: list[Cost]) -> list[str]:
-    if not taken:
-        return []
-    rows = [f"| {cost.name} | {cost.few:.1f} | {cost.many:.1f} | {cost.ratio:.2f} |" for cost in taken]
-    heads = "| what one operation costs, µs, interpreted | few | many | ratio |"
-    return [heads, "| --- | ---: | ---: | ---: |", *rows]
-
-
-def _waits(taken: list[WaitingRow], names: list[str]) -> list[str]:
-    if not taken:
-        return []
-    rows = []
-    for row in taken:
-        waits = [row.figures.get(name) for name in names]
-        cells = ["-" if each is None else f"{each.median:.2g} / {each.nearly_all:,.0f}" for each in waits]
-        rows.append(f"| {row.name} | {' | '.join(cells)} |")
-    return [f"| ms until PONG, during | {' | '.join(names)} |", f"| --- |{' ---: |' * len(names)}", *rows]

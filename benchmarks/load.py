@@ -161,17 +161,6 @@ def publish_to_file(port: int, count: int) -> float:
     return taken
 
 
-def replicated(port: int, count: int) -> float:
-    """As ``publish``, into a stream that three servers keep on disk."""
-    with Client(port) as client:
-        config = {"name": STREAM, "subjects": ["bench.>"], "storage": "file", "num_replicas": 3}
-        client.request(f"STREAM.CREATE.{STREAM}", config)
-        _publish(client, BLOCK)  # until then the stream's leader is known everywhere
-        taken = _publish(client, count)
-        client.request(f"STREAM.DELETE.{STREAM}", {})
-    return taken
-
-
 def store(port: int, count: int) -> float:
     """As ``publish``, and leave the messages there."""
     with Client(port) as client:
@@ -288,7 +277,6 @@ CASES: Final[dict[str, Callable[[int, int], float]]] = {
     "request_50": lambda port, count: median_request(port, MANY_CLIENTS, count),
     "publish": publish,
     "publish_to_file": publish_to_file,
-    "replicated": replicated,
     "store": store,
     "store_on_disk": store_on_disk,
     "count_stored": count_stored,

@@ -19,7 +19,7 @@ from typing import Final
 
 from benchmarks.cases import targets
 from benchmarks.client import Client
-from benchmarks.waiting import STREAM, Large
+from benchmarks.large_stream import STREAM, Large
 from refjs.testing.peer import ServerProcess
 
 _REST_SECONDS: Final = 1.5

@@ -1,15 +1,11 @@
-"""A large simulated cluster without checkers, which ``benchmarks.crowd`` uses to measure cluster overhead."""
+"""A simulated cluster without checkers, with which ``benchmarks.failover`` predicts the time of a failover."""
 
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
-from functools import partial
 from itertools import permutations
-from time import process_time
 from typing import Final, assert_never, final
 
-from refjs.core.cluster.codec import encode
 from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, SendPeer
 from refjs.core.cluster.logs import META
 from refjs.core.cluster.node import Node
@@ -39,23 +35,8 @@ from sim.world.server import Arrival, Machine, Server
 from sim.world.setup import Weather
 from sim.world.world import NEVER, World
 
-RATE: Final = 100
-"""The number of messages published per second under load."""
-WINDOW_SECONDS: Final = 6
-"""The length of a measurement, chosen as a multiple of the servers' two-second status interval."""
 _TIMEOUT_SECONDS: Final = 120
 _CONN: Final = ConnId(1)
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class StepCost:
-    """The cost of one simulated second: CPU seconds, events, and the number and size of route messages."""
-
-    cpu: float
-    events: float
-    messages: float
-    kilobytes: float
 
 
 @final
@@ -126,11 +107,6 @@ class LargeCluster:
         self.names = [f"n{number}" for number in range(1, size + 1)]
         self.world = World(seed)
         self.answers = 0
-        self.messages = 0
-        self.bytes = 0
-        self.counts_bytes = False
-        self.loaded = True
-        self.published = 0
         network = Network(self.world, full_mesh(self.names, (), MILLISECOND), Weather())
         self._pipes = {pair: network.pipe(*pair) for pair in permutations(self.names, 2)}
         self.servers: dict[str, Server[NodeEvent]] = {}
@@ -152,9 +128,6 @@ class LargeCluster:
 
     def send(self, source: str, effect: SendPeer) -> None:
         """Send a message from one server to another over an ordered connection."""
-        self.messages += 1
-        if self.counts_bytes:
-            self.bytes += len(encode(effect.message))
         self._pipes[source, effect.peer].send(Arrival(self.servers[effect.peer], PeerReceived(effect.message)))
 
     def run(self, seconds: float) -> None:
@@ -179,25 +152,6 @@ class LargeCluster:
             self.run(0.001)
         return (self.world.now - began) / SECOND
 
-    def measure_cost_per_sim_second(self) -> StepCost:
-        """Measure the current cost of one simulated second.
-
-        A first measurement window counts CPU time and events. A second window of equal length counts the messages
-        between servers and their sizes.
-        """
-        steps, cpu = self.steps(), process_time()
-        self.run(WINDOW_SECONDS)
-        steps, cpu = self.steps() - steps, process_time() - cpu
-        self.counts_bytes, self.messages, self.bytes = True, 0, 0
-        self.run(WINDOW_SECONDS)
-        self.counts_bytes = False
-        figures = cpu, steps, self.messages, self.bytes / 1000
-        return StepCost(*(round(figure / WINDOW_SECONDS, 4) for figure in figures))
-
-    def steps(self) -> int:
-        """Return the total number of events that the servers have processed."""
-        return sum(server.steps for server in self.servers.values())
-
     def create_stream(self, number: int) -> None:
         """Create a stream with three replicas, and wait for the response."""
         config = json.dumps({"name": f"S{number}", "subjects": [f"s.{number}"], "num_replicas": 3}).encode()
@@ -206,14 +160,6 @@ class LargeCluster:
         while self.answers <= number:
             self.run(0.01)
             assert self.world.now < until, f"stream {number} was not created in time"
-
-    def publish_at_constant_rate(self, streams: int) -> None:
-        """Start publishing at a constant rate, rotating through the streams and the servers."""
-        if self.loaded:
-            machine = self.machines[self.names[self.published % len(self.names)]]
-            machine.send_request(f"s.{self.published * 13 % streams}", b"x" * 100)
-            self.published += 1
-            self.world.after(SECOND // RATE, partial(self.publish_at_constant_rate, streams))
 
     def kill_server(self, name: str, *, noticed: bool = True) -> None:
         """Kill a server. If ``noticed`` is true, the other servers see its connections close."""
