@@ -1,10 +1,10 @@
-"""``python -m benchmarks`` is ``refjs bench``."""
+"""``python -m benchmarks``: measure refjs beside nats-server."""
 
 from __future__ import annotations
 
 import sys
 
-from refjs.cli.main import main
+from benchmarks.command import parse_arguments, run
 
 if __name__ == "__main__":
-    sys.exit(main(["bench", *sys.argv[1:]]))
+    sys.exit(run(parse_arguments()))

@@ -1,4 +1,4 @@
-"""``make bench``, ``python -m benchmarks`` and ``refjs bench``: the tables of figures, as text, JSON or a page of docs.
+"""``make bench`` and ``python -m benchmarks``: the tables of figures, as text, JSON or a page of docs.
 
 The servers take turns within each repetition, so that other load on the machine affects all of them alike. A figure is
 the median of the repetitions, and a ratio is the median of the repetitions' ratios.
@@ -16,7 +16,7 @@ import time
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from rich.console import Console
 from rich.table import Table
@@ -39,8 +39,6 @@ from benchmarks.inprocess import Figure, figures, with_compiled
 from refjs.support.vocabulary import STANDARD_OUTPUT, add_json_or_file_option, write_json
 from refjs.testing.peer import RefjsServer, ServerNotReadyError, ServerProcess, find_nats_server
 
-SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
-
 PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 REFERENCE: Final = "nats-server"
 _REPETITIONS: Final = 5
@@ -49,14 +47,13 @@ _PARTS: Final = ("nats-bench", "server", "distance", "in-process")
 """The tables. Each is a generated block of ``PAGE``, which can be measured and written without the others."""
 
 
-def add_parser(subparsers: SubParsers) -> None:
-    """Add ``bench``."""
-    parser = subparsers.add_parser(
-        "bench",
+def parse_arguments() -> argparse.Namespace:
+    """Parse the command line."""
+    parser = argparse.ArgumentParser(
+        prog="python -m benchmarks",
         allow_abbrev=False,
-        help="measure refjs beside nats-server",
         description="Measure refjs and nats-server with the same load, in turns; medians and ratios.",
-        epilog="Exit codes: 0 every figure was taken, 1 one was not, 2 invalid input. Example: refjs bench --quick",
+        epilog="Exit codes: 0 every figure was taken, 1 one was not, 2 invalid input.",
     )
     parser.add_argument("--quick", action="store_true", help="one repetition of a fraction of the load")
     add_json_or_file_option(parser, "all figures")
@@ -69,6 +66,7 @@ def add_parser(subparsers: SubParsers) -> None:
         metavar="CHECKOUT",
         help="compare only the `nats bench` rows of the compiled core with those of another checkout",
     )
+    return parser.parse_args()
 
 
 def run(arguments: argparse.Namespace) -> int:

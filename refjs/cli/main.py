@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 import refjs
 from refjs.support.core_build import COMPILED, CORE
 
-_CLONE: Final = os.path.dirname(os.path.dirname(refjs.__file__))  # noqa: PTH120 - importing pathlib slows startup
 _HOW_TO_COMPILE: Final = (
     'for a faster one, run REFJS_CORE=compiled pip install ".[server]" in a clone of the repository'
 )
@@ -72,9 +71,6 @@ COMMANDS: Final = {
     "sim": Command("sim.commands.command", "sim", "simulate clusters under faults", "sim list"),
     "models": Command("refjs.models.command", "", "run the model checker", "models --json", unix_only=True),
     "demo": Command("refjs.cli.demo", "demo", "run a short tour of refjs", "demo", unix_only=True),
-    "bench": Command(
-        "benchmarks.command", "dev", "benchmark refjs against nats-server", "bench --quick", unix_only=True
-    ),
 }
 TASKS: Final = {
     "test an application": ("serve --testing", "ctl", "sim app"),
@@ -82,7 +78,7 @@ TASKS: Final = {
     "diagnose a server": ("explain",),
     "study failures": ("sim", "demo"),
     "test an implementation": ("conform", "oracle"),
-    "work on refjs": ("models", "bench"),
+    "work on refjs": ("models",),
 }
 """The rows of the help under their headings. A row is a key of ``COMMANDS`` or of ``_USES``."""
 _USES: Final = {
@@ -96,7 +92,7 @@ _SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
 _CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
-EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO} | {
+EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO} | {
     "explain": _CONFORM  # The extra adds the modules of ``server``, which only some logins and the web page need.
 }
 """Maps each pip extra to the third-party modules that its subcommands need."""
@@ -169,9 +165,6 @@ def _install_startup_signal_handlers() -> None:
 def _run_subcommand(name: str, words: list[str]) -> int:
     """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
-    if _CLONE not in sys.path and os.path.isdir(f"{_CLONE}/{command.module.partition('.')[0]}"):  # noqa: PTH112
-        # The benchmarks are not part of the installed package, so add the Git checkout to the import path.
-        sys.path.append(_CLONE)
     is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
     module = importlib.import_module("refjs.conform.clients.command" if is_client_suite else command.module)
     if name == SERVE:
@@ -190,8 +183,6 @@ def _explain_missing_module_or_raise(name: str, error: ModuleNotFoundError) -> s
     Re-raise ``error`` if the missing module is part of refjs.
     """
     command, missing = COMMANDS[name], error.name or ""
-    if command.module == missing or command.module.startswith(f"{missing}."):
-        return f"refjs {name} is not part of this installation: run make {name} in a clone of the repository"
     if missing.startswith("refjs.") or not command.extra:
         raise error
     from refjs.support.lazy_names import missing_extra_message  # noqa: PLC0415 - no imports before ``main`` runs
@@ -208,8 +199,6 @@ def _help_text() -> str:
     extras: dict[str, str] = {}
     unix_only: list[str] = []
     for name, command in COMMANDS.items():
-        if not _is_subcommand_installed(command):
-            continue
         if command.unix_only and not _is_unix():
             unix_only.append(name)
         elif not all(find_spec(module) for module in EXTRA_MODULES[command.extra]):
@@ -232,10 +221,3 @@ def _help_text() -> str:
 def _format_help_row(name: str) -> str:
     purpose, example = _USES.get(name) or (COMMANDS[name].purpose, COMMANDS[name].example)
     return f"  {name:<21}{purpose:<41} refjs {example}"
-
-
-def _is_subcommand_installed(command: Command) -> bool:
-    """Return whether a subcommand's module is present. The benchmark commands exist only in a Git checkout."""
-    if command.module.startswith(("refjs.", "sim.")):
-        return True
-    return os.path.isfile(f"{_CLONE}/{command.module.replace('.', '/')}.py")  # noqa: PTH113

@@ -30,17 +30,15 @@ def test_help_lists_every_command_if_all_extras_are_installed(capsys: pytest.Cap
 
 
 def test_help_names_the_extras_needed_for_missing_commands(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Outside a clone the benchmarks are left out, and one line names the extras that bring the other commands."""
-    monkeypatch.setattr("refjs.cli.main._CLONE", str(tmp_path))
+    """One line names the extras that bring the other commands."""
     monkeypatch.setitem(sys.modules, "simpy", None)
     main(["--help"])
     text = capsys.readouterr().out
     assert listed(text) == ["ctl", "serve", "install-nats-server", "explain", "conform", "oracle", "models"]
     assert "study failures" not in text
     assert 'To get sim, demo: run pip install ".[sim,demo]" in a clone of the repository.\n' in text
-    assert "bench" not in text
 
 
 def test_modules_checked_by_help_match_the_extras() -> None:

@@ -27,7 +27,6 @@ METAVARS: Final = {
     "--release": "RELEASE",
 }
 OTHER_CONCEPTS: Final = {
-    ("bench", "--against"),  # another checkout of refjs
     ("ctl create", "--start"),  # the time at which the clock starts
     ("ctl reset", "--start"),
     ("explain", "--monitor"),  # further URLs of the same server

@@ -95,7 +95,7 @@ def python(folder: Path, *words: str, given: str = "") -> subprocess.CompletedPr
     ("command", "expected"),
     [
         ("--version", "behaves as nats-server"),
-        ("--help", "Only on Linux, macOS and WSL: serve, install-nats-server, models, demo, bench."),
+        ("--help", "Only on Linux, macOS and WSL: serve, install-nats-server, models, demo."),
         ("oracle", '"next'),
         ("sim run raft_group --save-plan plan.yaml", "passed: "),
         ("conform run in-process --requirement STR-DUP-001 --html r.html --json r.json", "passed"),
@@ -108,9 +108,7 @@ def test_portable_commands_work_without_unix(tmp_path: Path, command: str, expec
     assert expected in ran.stdout
 
 
-@pytest.mark.parametrize(
-    "command", ["serve", "install-nats-server", "models", "demo", "bench", "sim campaign", "sim explore"]
-)
+@pytest.mark.parametrize("command", ["serve", "install-nats-server", "models", "demo", "sim campaign", "sim explore"])
 def test_unix_only_commands_fail_with_a_one_line_error(tmp_path: Path, command: str) -> None:
     """The other commands say in one line which systems they run on."""
     ran = python(tmp_path, "-m", "refjs", *command.split(), "--help")

@@ -47,7 +47,6 @@ EXAMPLES: Final = {
     "demo": ("demo", "--help"),  # `make demo` runs it
     "ctl": ("ctl", "--help"),  # it needs a running server
     "explain": ("explain", "--help"),  # it needs a running server
-    "bench": ("bench", "--help"),
 }
 """The smallest example of each subcommand."""
 
@@ -257,8 +256,6 @@ def check_command(environment: Environment, name: str, extra: str) -> None:
         return
     needed = COMMANDS[name].extra
     reason = f'needs the [{needed}] extra: run pip install ".[{needed}]" in a clone of the repository (the module '
-    if name == "bench":
-        reason = "is not part of this installation: run make bench in a clone of the repository"
     refused = environment.run("refjs", *EXAMPLES[name])
     assert refused.returncode == 2
     assert refused.stderr.startswith(f"refjs {name} {reason}")
