@@ -4,9 +4,9 @@
 - name: a stream list ends at the first reply
   story: A server answers STREAM.LIST as soon as one other server has reported its streams.
   module: refjs.core.cluster.leader_queries
-  function: LeaderQueries.receive
-  sound: 'if question.record_responses(message.known):'
-  faulty: 'if question.record_responses(message.known) or message.known:'
+  function: LeaderQueries._record_reply
+  sound: 'if question.record_responses(known):'
+  faulty: 'if question.record_responses(known) or (known and sender != self._roster.me):'
 - name: one unsubscribe withdraws the interest of a server
   story: A server withdraws its interest in a subject although another of its clients still subscribes to it.
   module: refjs.core.cluster.interest

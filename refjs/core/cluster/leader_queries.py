@@ -7,10 +7,11 @@ from functools import partial
 from typing import Final, TypeAlias, final
 
 from refjs.core.cluster.events import SendPeer
+from refjs.core.cluster.logs import ClusterLogs
 from refjs.core.cluster.messages import LeaderQuery, LeaderReply
 from refjs.core.cluster.roster import Roster
 from refjs.core.engine.cluster_view import ReplyCallback
-from refjs.core.engine.timers import Timer, Timers
+from refjs.core.engine.timers import Timer
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
 TIMEOUT: Final[Nanos] = 4 * SECOND
@@ -23,10 +24,10 @@ _FIRST_RETRY: Final[Nanos] = 20 * MILLISECOND
 """The delay before a query is repeated for streams that had no leader. The delay doubles with each attempt."""
 
 Responses: TypeAlias = list[tuple[str, bytes]]
-Known: TypeAlias = Callable[[str, str, Callable[[Responses], None]], Responses]
+Known: TypeAlias = Callable[[str, str, Callable[[Responses], None]], None]
 """A function that answers a query about an account, with one response for each stream that this server leads.
 
-A stream that cannot respond yet passes its response to the callback later.
+It passes the responses to the callback in one or more parts, which may follow in later turns.
 """
 
 
@@ -41,7 +42,7 @@ class _Question:
         self.deadline = deadline
         self.silent: dict[ServerId, None] = {}
         """The online servers that have not replied to the latest attempt."""
-        self.retry_delay = _FIRST_RETRY
+        self.retry_delay: Nanos = 0
         self.awaited = dict.fromkeys(streams)
         self.known: dict[str, bytes] = {}
         self.callback = callback
@@ -64,7 +65,7 @@ class LeaderQueries:
     """
 
     def __init__(
-        self, roster: Roster, callback: list[SendPeer], timers: Timers, known: Known, admits: Callable[[int], bool]
+        self, roster: Roster, callback: list[SendPeer], logs: ClusterLogs, known: Known, admits: Callable[[int], bool]
     ) -> None:
         """Start with no pending queries.
 
@@ -73,7 +74,8 @@ class LeaderQueries:
         self._known = known
         self._admits = admits
         self._roster = roster
-        self._timers = timers
+        self._logs = logs
+        self._timers = logs.timers
         self._number = 0
         self._open: dict[int, _Question] = {}
         self._on_reply = callback
@@ -100,37 +102,36 @@ class LeaderQueries:
 
     def _send_or_finish_query(self, number: int, now: Nanos) -> None:
         question = self._open[number]
-        query, record = question.query, partial(self._record_late_responses, number)
-        if now >= question.deadline or question.record_responses(self._known(query.account, query.about, record)):
+        query, roster = question.query, self._roster
+        if now >= question.deadline:
             self._finish_query(number)
             return
-        self._on_reply += [SendPeer(other, query) for other in self._roster.others]
-        question.silent = {other: None for other in self._roster.others if self._roster.is_online(other, now)}
+        question.silent = {each: None for each in [roster.me, *roster.others] if roster.is_online(each, now)}
+        question.retry_delay = 2 * question.retry_delay or _FIRST_RETRY
         self._timers.set(question.timer, question.deadline)
+        self._known(query.account, query.about, partial(self._record_reply, number, roster.me))
+        if number in self._open:
+            self._on_reply += [SendPeer(other, query) for other in roster.others]
 
-    def receive(self, message: LeaderQuery | LeaderReply, now: Nanos) -> None:
+    def receive(self, message: LeaderQuery | LeaderReply) -> None:
         """Respond to another server's query, or record a response to one of this server's queries."""
         if isinstance(message, LeaderQuery):
-            reply = partial(self._send_reply, message)
-            reply(self._known(message.account, message.about, reply))
-            return
-        question = self._open.get(message.number)
+            self._known(message.account, message.about, partial(self._send_reply, message))
+        else:
+            self._record_reply(message.number, message.sender, message.known)
+
+    def _record_reply(self, number: int, sender: ServerId, known: Responses) -> None:
+        question = self._open.get(number)
         if question is None:
             return
-        if question.record_responses(message.known):
-            self._finish_query(message.number)
-        elif message.sender in question.silent:
-            del question.silent[message.sender]
-            if not question.silent:  # All servers have replied, so the remaining streams are between two leaders.
-                self._timers.set(question.timer, min(now + question.retry_delay, question.deadline))
-                question.retry_delay *= 2
+        question.silent.pop(sender, None)
+        if question.record_responses(known):
+            self._finish_query(number)
+        elif not question.silent:  # Unless more parts follow, the remaining streams are between two leaders.
+            self._timers.set(question.timer, min(self._logs.now + question.retry_delay, question.deadline))
 
     def _send_reply(self, query: LeaderQuery, known: Responses) -> None:
         self._on_reply.append(SendPeer(query.sender, LeaderReply(self._roster.me, query.number, known)))
-
-    def _record_late_responses(self, number: int, known: Responses) -> None:
-        if number in self._open and self._open[number].record_responses(known):
-            self._finish_query(number)
 
     def _finish_query(self, number: int) -> None:
         question = self._open.pop(number)

@@ -125,7 +125,7 @@ class Node:
         self._roster = Roster(cluster.me, others, self._build_server_status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
         self._leader_queries = LeaderQueries(
-            self._roster, self._outgoing, self._logs.timers, self._answer_leader_query, self._try_admit_leader_query
+            self._roster, self._outgoing, self._logs, self._answer_leader_query, self._try_admit_leader_query
         )
         self._lost_quorums = LostQuorums(self._logs, self._roster)
         self._cluster_view = GroupedClusterView(
@@ -377,7 +377,7 @@ class Node:
         elif isinstance(message, ReplicaNote):
             self._dispatch_replica_note(message)
         elif isinstance(message, (LeaderQuery, LeaderReply)):
-            self._leader_queries.receive(message, now)
+            self._leader_queries.receive(message)
         elif isinstance(message, HandoverNotice):
             self._handovers.receive(message)
         else:
@@ -654,10 +654,12 @@ class Node:
             return ""
         return next((route.server_id for route in source.process.routes() if route.name == server), server)
 
-    def _answer_leader_query(self, account: str, about: str, send_later: Callable[[Responses], None]) -> Responses:
+    def _answer_leader_query(self, account: str, about: str, send: Callable[[Responses], None]) -> None:
         """Answer another server's query with one response for each stream of ``account`` that this server leads."""
-        jetstream = self.broker.jetstream
-        return [] if jetstream is None else jetstream.answer_meta_leader_query(account, about, send_later)
+        if self.broker.jetstream is None:
+            send([])
+        else:
+            self.broker.jetstream.answer_meta_leader_query(account, about, send)
 
     def _try_admit_leader_query(self, waiting: int) -> bool:
         """Return whether a client request may query the stream leaders while ``waiting`` queries are pending."""

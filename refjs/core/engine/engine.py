@@ -16,6 +16,7 @@ from refjs.core.engine.closed_connections import ClosedConnections
 from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CheckPassword
+from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.outputs import Outputs
@@ -31,6 +32,7 @@ from refjs.core.storage.disk import DiskError
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.rng import Rng
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import SECOND, ConnId, Nanos, Subject
 
 if TYPE_CHECKING:
@@ -167,6 +169,10 @@ class Engine:
     def log_client_error(self, connection: Connection, text: str) -> None:
         """Log an error that a client caused, prefixed with the connection's label."""
         self.log(Level.ERROR, f"{connection.label} - {text}")
+
+    def start_job(self, job: Steps[None]) -> None:
+        """Run ``job`` now, and continue it in later turns if it is large. It waits for no other job."""
+        JobQueue(self.timers, self.turn).run(job)
 
     def wake(self, worker: Worker) -> None:
         """Schedule ``worker`` to run after the broker has handled the current event."""

@@ -142,12 +142,14 @@ class AccountStreams:
         An empty ``subject`` matches every stream.
         """
         wanted = subject.encode()
+        if not wanted:
+            return sorted(self.configs)
         if is_valid_pattern(wanted):
             return sorted(dict.fromkeys(self._captured.overlapping_items(wanted)))
         return sorted(
             name
             for name, config in self.configs.items()
-            if not wanted or any(patterns_overlap(wanted, captured.encode()) for captured in config.subjects)
+            if any(patterns_overlap(wanted, captured.encode()) for captured in config.subjects)
         )
 
     def stream_and_mirror_names(self, name: str) -> list[str]:

@@ -5,13 +5,14 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, assert_never, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
 from refjs.core.engine.accounts import AccountWatcher
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.server_quota import JetStreamBounds, ServerQuota
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
@@ -600,19 +601,18 @@ class JetStream(AccountWatcher):
         )
 
     def answer_meta_leader_query(
-        self, account: str, about: str, send_later: Callable[[list[tuple[str, bytes]]], None]
-    ) -> list[tuple[str, bytes]]:
+        self, account: str, about: str, send: Callable[[list[tuple[str, bytes]]], None]
+    ) -> None:
         """Answer the metadata leader's query ``about`` for ``account``'s streams that have no other leader."""
-        streams = self.streams.get(account)
-        hosts, view = [] if streams is None else streams.hosts.values(), self._engine.cluster_view
-        led = [
-            host
-            for host in hosts
-            if host.leading or (view.leaderless(host.assignment) and not is_empty_move_target(host))
-        ]
         from refjs.core.jetstream.api import leader_info
 
-        return leader_info.answer_meta_query(led, about, send_later)
+        streams, view = self.streams.get(account), self._engine.cluster_view
+
+        def is_ours(host: StreamHost) -> bool:
+            return host.leading or (view.leaderless(host.assignment) and not is_empty_move_target(host))
+
+        hosts = walk_values({} if streams is None else streams.hosts)
+        self._engine.start_job(leader_info.answer_meta_query(hosts, is_ours, about, send))
 
     def local_replica_for_group(self, group: str) -> StreamHost | None:
         """Return the local replica for a Raft group name, or None if this server does not serve the group's stream."""
@@ -620,8 +620,22 @@ class JetStream(AccountWatcher):
 
     def assignments(self) -> list[AssignStream]:
         """Return the assignments of all streams in the cluster, including streams that this server does not serve."""
-        awake = [each for streams in self.streams.values() for each in streams.assignments.values()]
+        awake: list[AssignStream] = []
+        for streams in self.streams.values():
+            awake += streams.assignments.values()
         return [*awake, *self._dormant.values()]
+
+    def walk_assignments(self) -> Iterator[AssignStream]:
+        """Yield the latest assignment of each stream that exists at the start, for a job that takes several turns."""
+        for each in self.assignments():
+            streams = self.streams.get(each.account)
+            latest = streams.assignments.get(each.name) if streams else self._dormant.get((each.account, each.name))
+            if latest is not None:
+                yield latest
+
+    def walk_local_replicas(self) -> Iterator[StreamHost]:
+        """Yield the replicas that this server serves, for a job that takes several turns."""
+        return walk_values(self._groups)
 
     def unserved_stream_assignments(self) -> list[AssignStream]:
         """Return the assignments of the streams whose account has no JetStream on this server."""

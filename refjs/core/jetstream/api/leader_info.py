@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias, final
 
 from refjs.core.api_json import answers
@@ -15,6 +14,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.config import ConsumerLimits
 from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.steps import Steps
 
 ITEM: Final = "item"
 """The query for a stream's entry in a STREAM.LIST response (STR-INF-011)."""
@@ -39,8 +39,9 @@ def consumers_over_limits_query(limits: ConsumerLimits) -> str:
 
 def build_page_query(engine: Engine, names: list[str]) -> str:
     """Build the ``ITEM`` query for one page, which only the streams from its first name to its last one answer."""
-    is_known = engine.cluster_view.rules >= RULES_11  # An older server answers only the query for all streams.
-    return f"{ITEM} {min(names)} {max(names)}" if names and is_known else ITEM
+    view = engine.cluster_view
+    is_known = view.rules >= RULES_11  # An older server answers only the query for all streams.
+    return f"{ITEM} {min(names)} {max(names)}" if names and is_known and not view.is_standalone else ITEM
 
 
 @final
@@ -60,26 +61,34 @@ Answers: TypeAlias = list[tuple[str, bytes]]
 """The name of each stream that has answered a query, and its answer."""
 
 
-def answer_meta_query(hosts: list[StreamHost], about: str, send_later: Callable[[Answers], None]) -> Answers:
-    """Return the answers of the streams that can answer now.
+def answer_meta_query(
+    hosts: Iterable[StreamHost], is_ours: Callable[[StreamHost], bool], about: str, send: Callable[[Answers], None]
+) -> Steps[None]:
+    """Pass the answers of the ``hosts`` that are ours to ``send``, in at least one part."""
+    first = last = ""
+    if about.startswith(f"{ITEM} "):
+        about, first, last = about.split(" ")
+    known: Answers = []
+    for host in hosts:
+        if (not first or first <= host.name <= last) and is_ours(host):
+            known += _answer_now_or_later(host, about, send)
+        if len(known) >= host.engine.turn.limits.work:
+            send(known)
+            known = []
+        yield 1
+    send(known)
+
+
+def _answer_now_or_later(host: StreamHost, about: str, send_later: Callable[[Answers], None]) -> Answers:
+    """Return the answer of a stream, or nothing if it cannot answer yet.
 
     A stream that is removing messages in steps passes its answer to ``send_later`` afterwards (STR-LIM-015). That list
     is empty if this server has stopped leading the stream.
     """
-
-    def answer_later(host: StreamHost) -> None:
-        send_later([(host.name, answer_meta_query_for_stream(host, about))] if host.leading else [])
-
-    if about.startswith(f"{ITEM} "):
-        about, first, last = about.split(" ")
-        hosts = [host for host in hosts if first <= host.name <= last]
-    known: Answers = []
-    for host in hosts:
-        if host.gate.end and not about.startswith(_BEYOND):
-            host.gate.run_when_open(partial(answer_later, host))
-        else:
-            known.append((host.name, answer_meta_query_for_stream(host, about)))
-    return known
+    if not host.gate.end or about.startswith(_BEYOND):
+        return [(host.name, answer_meta_query_for_stream(host, about))]
+    host.gate.run_when_open(lambda: send_later(_answer_now_or_later(host, about, send_later) if host.leading else []))
+    return []
 
 
 def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
@@ -123,22 +132,39 @@ def query_stream_leaders(
 
     In a cluster, the query skips any stream whose replicas are all offline.
     """
-    cluster_view = engine.cluster_view
-    if cluster_view.is_standalone:  # A standalone server also reports on streams that it cannot serve.
-        _query_local_streams([streams.hosts[name] for name in names if name in streams.hosts], about, reported)
-        return
-    there = [name for name in names if not cluster_view.all_offline(streams.assignments[name])]
-    cluster_view.ask(streams.account.name, about, there, reported)
+    if engine.cluster_view.is_standalone:
+        engine.start_job(_query_local_streams(streams, about, names, reported))
+    else:
+        engine.start_job(_query_online_streams(engine, streams, about, names, reported))
 
 
-def _query_local_streams(hosts: list[StreamHost], about: str, reported: ReplyCallback) -> None:
-    late: list[Answers] = []
+def _query_online_streams(
+    engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback
+) -> Steps[None]:
+    there: list[str] = []
+    for name in names:
+        if name in streams.assignments and not engine.cluster_view.all_offline(streams.assignments[name]):
+            there.append(name)
+        yield 1
+    engine.cluster_view.ask(streams.account.name, about, there, reported)
+
+
+def _query_local_streams(streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback) -> Steps[None]:
+    """Ask each stream in turn. A standalone server also reports on streams that it cannot serve."""
+    known: dict[str, bytes] = {}
+    awaited = 1
 
     def collect(more: Answers) -> None:
-        late.append(more)
-        if len(known) + len(late) == len(hosts):
-            reported(dict(known + [answer for each in late for answer in each]))
+        nonlocal awaited
+        known.update(more)
+        awaited -= 1
+        if not awaited:
+            reported(known)
 
-    known = answer_meta_query(hosts, about, collect)
-    if len(known) == len(hosts):
-        reported(dict(known))
+    for name in names:
+        if name in streams.hosts:
+            answer = _answer_now_or_later(streams.hosts[name], about, collect)
+            known.update(answer)
+            awaited += 0 if answer else 1
+        yield 1
+    collect([])
