@@ -11,11 +11,13 @@ from refjs.core.cluster.logs import ClusterLogs
 from refjs.core.cluster.placement import DISK_FULL
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.cluster.roster import Roster
+from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.raft.durable_state import NO_PAST
 from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
 from refjs.core.storage.headroom import HeadroomDisk
 from refjs.core.stream.store import MessageStore
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, ServerId
 
 _CHECKPOINTS: Final = 4
@@ -88,22 +90,26 @@ def reclaim_and_compress_step(disk: HeadroomDisk, group: Group, jetstream: JetSt
     )
 
 
-def free_space_and_hand_over(logs: ClusterLogs, roster: Roster, now: Nanos) -> None:
+def free_space_and_hand_over(logs: ClusterLogs, roster: Roster) -> Steps[None]:
     """Make idle replicas free their space and finish erasures, and hand each stream to a server that has room."""
-    for group in logs.groups.values():
+    for group in walk_values(logs.groups):
         if group.body_store is not None and group.body_store.segments.usage.is_erasing:
             group.schedule_transfer_or_repair()
-        if group.body_store is None or not logs.disk.is_low:
-            continue
-        group.body_store.is_busy = True
-        group.schedule_processing()
-        if logs.disk.is_full and group.raft.leads():
-            progress = group.raft.state.progress
-            roomy = [peer for peer in progress if peer in group.raft.peers and _has_room(roster, peer, now)]
-            # Without a quorum that has room, the next leader would accept publishes that cannot commit.
-            if 2 * len(roomy) > len(group.raft.peers):
-                matches = [progress[peer].match for peer in roomy]
-                group.raft.transfer(roomy[matches.index(max(matches))], now)
+        if group.body_store is not None and logs.disk.is_low:
+            group.body_store.is_busy = True
+            group.schedule_processing()
+            if logs.disk.is_full and group.raft.leads():
+                _hand_over_to_server_with_room(group, roster, logs.now)
+        yield 1
+
+
+def _hand_over_to_server_with_room(group: Group, roster: Roster, now: Nanos) -> None:
+    progress = group.raft.state.progress
+    roomy = [peer for peer in progress if peer in group.raft.peers and _has_room(roster, peer, now)]
+    # Without a quorum that has room, the next leader would accept publishes that cannot commit.
+    if 2 * len(roomy) > len(group.raft.peers):
+        matches = [progress[peer].match for peer in roomy]
+        group.raft.transfer(roomy[matches.index(max(matches))], now)
 
 
 def _has_room(roster: Roster, server: ServerId, now: Nanos) -> bool:

@@ -22,6 +22,7 @@ from refjs.core.cluster.replica_work import IN_PARTS, Topic
 from refjs.core.cluster.roster import Roster
 from refjs.core.cluster.unreadable_replicas import UnreadableReplicas
 from refjs.core.cluster.waiting_founders import WaitingFounders
+from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.logs import Logs, build_unreadable_log, stream_open_error_text
 from refjs.core.engine.timers import Timers
 from refjs.core.errors.table import ApiError
@@ -51,6 +52,7 @@ from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 
 _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
@@ -435,16 +437,17 @@ class ClusterLogs(Logs):
                 adjusted.append(InstallSnapshot(message.source, message.target, group.raft.term, transfer.snapshot))
         return adjusted
 
-    def flush_journals_and_retry(self) -> None:
+    def flush_journals_and_retry(self) -> Steps[None]:
         """Write the sequence journals, and retry the requests between replicas that have had no answer."""
-        for group in self.groups.values():
+        for group in walk_values(self.groups):
             if group.body_store is not None and not group.raft.halted:
                 group.body_store.flush_journal()
                 if group.work.offer is not None or group.work.sources or group.state_health:
                     group.schedule_transfer_or_repair()
+            yield 1
 
     def prepare_restart(self) -> None:
-        self.flush_journals_and_retry()
+        finish(self.flush_journals_and_retry())
 
     def follow(self, assignment: AssignStream) -> None:
         group = self.groups.get(assignment.group)

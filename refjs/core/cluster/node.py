@@ -80,6 +80,7 @@ from refjs.core.engine.events import (
     Stopping,
     SyncDisk,
 )
+from refjs.core.engine.jobs import JobQueue, walk_values
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.process_info import ProcessInfo
 from refjs.core.engine.router import RouteTo
@@ -95,6 +96,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
 from refjs.core.types.rules_level import RulesLevel
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import ConnId, Nanos, ServerId
 
 _NOT_FOR_LATER: Final = (b"$", b"_")
@@ -165,6 +167,7 @@ class Node:
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
+        self._checks = JobQueue(self.broker.engine.timers, self.broker.engine.turn)
         self.followed = 0
         """A counter that increases whenever a Raft group is processed, so that observers can detect changes."""
         self._ticket = 0
@@ -197,17 +200,14 @@ class Node:
             self._logs.timers.fire_due(now, Turn(self.broker.options.turn))  # The rest are due in the next turn.
         is_status_due = now >= self._roster.send_at
         if is_status_due:
-            self._accounts.run_periodic_sync(now)
-            self._pulls.drop_stale_requests(now)
-            self._peer_receipts.give_up_ignored_questions()
-            self._run_recovery_policies(now)
+            self._start_periodic_work(now)
         effects: list[NodeEffect] = []
         self._finish_event_processing(effects, now)
+        if self._cluster_view.changed_consumers:
+            self._accounts.consumer_lists.flush_consumer_reports(self._cluster_view.changed_consumers)
         flushed = self.broker.flush()
         if flushed:
             effects += flushed
-        if self._cluster_view.changed_consumers:
-            self._accounts.consumer_lists.flush_consumer_reports(self._cluster_view.changed_consumers)
         if self._accounts.usage.changed:
             self._accounts.usage.send_changed_usage()
         if self._interest.has_changed or now >= self._interest.heartbeat_at:
@@ -606,29 +606,38 @@ class Node:
             elif leader:
                 effects.append(SendPeer(leader, message))
 
-    def _run_recovery_policies(self, now: Nanos) -> None:
-        """Run each recovery policy, in the order documented in ``cluster.recovery``."""
-        jetstream = self.broker.jetstream
+    def _start_periodic_work(self, now: Nanos) -> None:
+        self._accounts.run_periodic_sync(now)
+        self._peer_receipts.give_up_ignored_questions()
+        if not self._checks:
+            self._checks.run(self._run_periodic_checks())
+
+    def _run_periodic_checks(self) -> Steps[None]:
+        """Report on the streams, and run each recovery policy in the order documented in ``cluster.recovery``."""
+        yield from self._accounts.report_streams()
+        yield from self._pulls.drop_stale_requests()
+        jetstream, logs = self.broker.jetstream, self._logs
         if jetstream is None:
             return
-        self._membership_manager.reconcile_membership(jetstream, now)
-        self._lost_quorums.publish_advisories(jetstream, now)
-        self._single_replica_recovery.recover_damaged_streams(jetstream, now)
-        self._quorum_override.end_if_expired(jetstream, now)
-        recover_damaged_replicas(self._logs, now)
-        self._logs.flush_journals_and_retry()
+        yield from self._membership_manager.reconcile_membership(jetstream)
+        yield from self._lost_quorums.publish_advisories(jetstream)
+        yield from self._single_replica_recovery.recover_damaged_streams(jetstream)
+        yield from self._quorum_override.end_if_expired(jetstream)
+        yield from recover_damaged_replicas(logs)
+        yield from logs.flush_journals_and_retry()
         if self._storage_limits is not None:
-            self._storage_limits.recheck_lagging_streams()
-        hand_over_if_jetstream_disabled(self._logs, jetstream, self._roster, now)
-        free_space_and_hand_over(self._logs, self._roster, now)
-        if self._logs.groups[META].catch_up.is_current(now):
-            self._accounts.consumer_lists.drop_deleted_streams()
-        if self._is_retiring:
-            self._transfer_leaderships()  # this server may have won elections since it began to shut down
-        for group in self._logs.groups.values():
+            yield from self._storage_limits.recheck_lagging_streams()
+        yield from hand_over_if_jetstream_disabled(logs, jetstream, self._roster)
+        yield from free_space_and_hand_over(logs, self._roster)
+        if logs.groups[META].catch_up.is_current(logs.now):
+            yield from self._accounts.consumer_lists.drop_deleted_streams()
+        for group in walk_values(logs.groups):
+            if self._is_retiring and group.raft.leads():  # it may have won an election since it began to shut down
+                self._cluster_view.hand_over(group.name, Placement())
             if group.wanted:
                 group.progress = None  # resend the completion report in case it was lost
                 group.schedule_processing()
+            yield 1
 
     def _build_server_status(self) -> ServerStatus:
         """Return this server's current status report."""

@@ -19,10 +19,12 @@ from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.roster import Roster
 from refjs.core.consumer.request_queue import PullRequest
+from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.router import RouteTo
 from refjs.core.jetstream.consumers.pull_requests import NEXT, REPEATED, encode_remaining_request, make_waiting_request
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.message import Message
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId, Subject
 from refjs.core.wire import headers
 
@@ -151,14 +153,15 @@ class PullRecovery:
             if leader == self._roster.me:
                 self._forget_inbox(inbox)
 
-    def drop_stale_requests(self, now: Nanos) -> None:
+    def drop_stale_requests(self) -> Steps[None]:
         """Stop following the requests that have been abandoned, or that expired long ago."""
-        for inbox in list(self.inboxes.values()):
+        for inbox in walk_values(self.inboxes):
             requests = inbox.requests
-            while requests and 0 < requests[0][0].expires < now - _STATUS_WAIT:
+            while requests and 0 < requests[0][0].expires < self._broker.engine.now - _STATUS_WAIT:
                 requests.popleft()
             if not requests or not _is_inbox_routed_via_here(inbox.account, inbox.reply):
                 self._forget_inbox(inbox)
+            yield 1
 
     def _forget_inbox(self, inbox: _Inbox) -> None:
         del self.inboxes[inbox.reply]

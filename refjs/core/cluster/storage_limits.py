@@ -31,6 +31,7 @@ from refjs.core.raft.state import Role
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.locations import has_messages
 from refjs.core.types.config import StorageKind
+from refjs.core.types.steps import Steps
 
 _TOLERANCE_MAX: Final = 8 << 20
 """The most bytes by which a follower may exceed its limit. Below this bound, it may exceed the limit by an eighth.
@@ -188,10 +189,13 @@ class StorageLimits:
 
     # -- the stream's size on the leader ----------------------------------------------------------------------------
 
-    def recheck_lagging_streams(self) -> None:
+    def recheck_lagging_streams(self) -> Steps[None]:
         """Ask again for the size of each stream that is behind, and forget the streams that have caught up."""
-        for name, backlog in list(self.backlogs.items()):
-            group = self._logs.groups.get(name)
+        for name in list(self.backlogs):
+            yield 1
+            group, backlog = self._logs.groups.get(name), self.backlogs.get(name)
+            if backlog is None:
+                continue
             if group is not None and group.raft.role is Role.LEADER:
                 group.lacks_space = False
             if group is None or (not group.lacks_space and group.catch_up.is_current(self._logs.now)):

@@ -157,7 +157,7 @@ class Weakening:
             name, config = host.assignment.group, host.replica.stream.config
             raft = node.group(name).raft
             self._install_request_interceptors(node, host)
-            has_caught_up = name in self._followers._hosts or (raft.leader and 0 < raft.commit <= raft.state.applied)
+            has_caught_up = name in self._followers.hosts or (raft.leader and 0 < raft.commit <= raft.state.applied)
             if Guarantee.FRESH_READS in self.without and config.allow_direct and has_caught_up and not host.leading:
                 readable[name] = host
             for consumer in host.replica.consumers.values():
@@ -167,7 +167,8 @@ class Weakening:
                     is_silent = home in self._silent or not node._roster.is_online(home, now)
                     is_down = home != raft.me and home in raft.peers and is_silent
                     self._set_consumer_outage(host, consumer.name, is_down=is_down)
-        self._followers.set_direct_get_streams(readable)
+        for name in [*self._followers.hosts, *readable]:
+            self._followers.set_host(name, readable.get(name))
 
     def _set_consumer_outage(self, host: StreamHost, name: str, *, is_down: bool) -> None:
         served = host.consumers.get(name)

@@ -108,6 +108,12 @@ class AccountQuota:
         if self.limits_bytes:
             self._stored.changed[name] = None
 
+    def recount_stream(self, name: str) -> None:
+        """Count the size that other servers now report for a stream, so that no publish has to count many."""
+        if self.limits_bytes:
+            self._stored.changed[name] = None
+            self._stored.refresh_totals(self._account.remote.stream_bytes)
+
     def check_new_stream(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
         """Return an error if the account's limits do not allow a new stream.
 

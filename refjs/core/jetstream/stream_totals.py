@@ -94,17 +94,10 @@ class StoredBytes:
         """The names of the streams whose size, configuration or location may have changed."""
         self._configs = configs
         self._hosted = hosted
-        self._reported: dict[str, int] = {}
         self._totals = ByteTotals()
 
     def refresh_totals(self, reported: dict[str, int]) -> ByteTotals:
-        """Return the current totals.
-
-        ``reported`` holds the sizes that other servers have reported. A new report must be a new dictionary.
-        """
-        if reported is not self._reported:
-            self.changed.update(dict.fromkeys([*self._reported, *reported]))
-            self._reported = reported
+        """Return the current totals. ``reported`` holds the sizes that other servers have reported."""
         changed, self.changed = self.changed, {}
         for name in changed:
             stream = self._hosted(name)

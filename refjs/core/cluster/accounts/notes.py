@@ -17,6 +17,7 @@ RESPONDER: Final = 4
 CONSUMERS: Final = 5
 BACKLOG: Final = 6
 CLAIMS_SENT: Final = 7
+CONSUMERS_PART: Final = 8
 """The topics of notes. A server ignores a note whose topic it does not know."""
 
 

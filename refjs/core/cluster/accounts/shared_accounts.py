@@ -17,6 +17,7 @@ from refjs.core.cluster.roster import Roster
 from refjs.core.engine.cluster_state import ConsumerList
 from refjs.core.storage.codec import CorruptData, Reader
 from refjs.core.types.log_line import Level
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, ServerId
 
 if TYPE_CHECKING:
@@ -88,16 +89,19 @@ class SharedAccounts:
                 self._claimed.load_when_available(name)
 
     def run_periodic_sync(self, now: Nanos) -> None:
-        """Do the periodic work, which is due whenever this server sends its status."""
+        """Do the periodic work that is due whenever this server sends its status, except for ``report_streams``."""
         for peer in [peer for peer in self._notes.peers if not self._roster.is_online(peer, now)]:
             self.mark_peer_offline(peer)
         self.load_accounts_with_streams()
-        self.usage.mark_all_for_measurement()
-        self.consumer_lists.send_consumer_list_changes()
         if self._sync is not None:
             if not self._sync.has_delayed_logins:  # The timeout starts in the first turn, after the store has loaded.
                 self._sync.delay_logins_until_synced(self._list_known_peers())
             self._sync.request_newer_jwts_if_due(now)
+
+    def report_streams(self) -> Steps[None]:
+        """Tell the other servers how the sizes and the consumers of this server's streams have changed."""
+        yield from self.usage.measure_accounts()
+        yield from self.consumer_lists.send_consumer_list_changes()
 
     def _list_known_peers(self) -> list[str]:
         """Return the other servers that have connected or are members of the meta group."""

@@ -7,7 +7,7 @@ It reports a change in connections immediately, and other changes with its statu
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.account import Account
@@ -15,12 +15,16 @@ from refjs.core.account.config import NO_LIMIT
 from refjs.core.broker.clients.connection_limit import close_excess_connection
 from refjs.core.cluster.accounts.notes import USAGE, NoteReceiver, Notes
 from refjs.core.engine.connection import Connection
+from refjs.core.engine.jobs import JobQueue, walk_values
 from refjs.core.lazy_dataclass import dataclass
-from refjs.core.storage.codec import Reader, Writer
+from refjs.core.storage.codec import CorruptData, Reader, Writer
+from refjs.core.types.log_line import Level
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, ServerId
 
 if TYPE_CHECKING:
     from refjs.core.broker.broker import Broker
+    from refjs.core.jetstream.api.account_streams import AccountStreams
 
 
 @final
@@ -37,6 +41,18 @@ _NONE: Final = _Connections()
 
 @final
 @dataclass(frozen=True, slots=True)
+class _Sizes:
+    """The stored bytes of an account's streams. Every report repeats them, so their encoding is kept."""
+
+    encoded: bytes
+    by_stream: dict[str, int]
+
+
+_NO_SIZES: Final = _Sizes(b"\0", {})
+
+
+@final
+@dataclass(frozen=True, slots=True)
 class _Report:
     """One account's usage on one server."""
 
@@ -44,7 +60,7 @@ class _Report:
     leafnodes: _Connections = _NONE
     api_total: int = 0
     api_errors: int = 0
-    stream_bytes: dict[str, int] = field(default_factory=dict)
+    sizes: _Sizes = _NO_SIZES
 
 
 _EMPTY: Final = _Report()
@@ -62,6 +78,8 @@ class ClusterUsage(NoteReceiver):
         self._engine = broker.engine
         self._ticks = 0
         self._sent: dict[str, _Report] = {}
+        self._sizes: dict[str, _Sizes] = {}
+        self._receiving = JobQueue(self._engine.timers, self._engine.turn)
         self._reports: dict[str, dict[ServerId, _Report]] = {}
         """The other servers' latest reports, by account and server. The account may not be loaded here."""
         self.changed: dict[str, Account] = {}
@@ -78,6 +96,8 @@ class ClusterUsage(NoteReceiver):
     def on_account_added(self, account: Account) -> None:
         """Apply the reports that arrived before the account was loaded."""
         self._update_remote_usage_totals(account.name)
+        for report in self._reports.get(account.name, {}).values():
+            finish(self._update_remote_sizes(account.name, list(report.sizes.by_stream)))
 
     def on_account_changed(self, account: Account) -> None:
         """Report and enforce the account's limits, which may have changed."""
@@ -86,12 +106,27 @@ class ClusterUsage(NoteReceiver):
 
     def on_account_removed(self, account: Account) -> None:
         """Report that the account no longer uses anything on this server."""
+        self._sizes.pop(account.name, None)
         self.changed[account.name] = account
 
-    def mark_all_for_measurement(self) -> None:
-        """Measure all accounts in the next call to ``send_changed_usage``."""
+    def measure_accounts(self) -> Steps[None]:
+        """Measure the streams of each account, and let ``send_changed_usage`` report the account."""
+        jetstream = self._broker.jetstream
         self._ticks += 1
-        self.changed.update(self._engine.accounts.by_name)
+        for account in walk_values(self._engine.accounts.by_name):
+            streams = None if jetstream is None else jetstream.streams.get(account.name)
+            if streams is not None and (streams.quota.limits_bytes or not self._ticks % _TICKS_FOR_MONITORING):
+                self._sizes[account.name] = yield from self._measure_streams(streams)
+            self.changed[account.name] = account
+            yield 1
+
+    def _measure_streams(self, streams: AccountStreams) -> Steps[_Sizes]:
+        sizes: dict[str, int] = {}
+        for host in walk_values(streams.hosts):
+            if streams.quota.limits_bytes or (host.leading and len(host.assignment.peers) <= len(self._notes.peers)):
+                sizes[host.name] = host.replica.stream.store.bytes
+            yield 1
+        return (yield from _encode_sizes(sizes))
 
     def send_changed_usage(self) -> None:
         """Report the accounts in ``changed`` whose usage differs from their previous report."""
@@ -115,14 +150,7 @@ class ClusterUsage(NoteReceiver):
         streams = None if jetstream is None else jetstream.streams.get(account.name)
         if streams is None:
             return _Report(clients, leafnodes)
-        if streams.quota.limits_bytes:
-            sizes = {name: host.replica.stream.store.bytes for name, host in streams.hosts.items()}
-        elif self._ticks % _TICKS_FOR_MONITORING:
-            sizes = self._sent.get(account.name, _EMPTY).stream_bytes
-        else:
-            others = len(self._notes.peers)
-            led = [host for host in streams.hosts.values() if host.leading and len(host.assignment.peers) <= others]
-            sizes = {host.name: host.replica.stream.store.bytes for host in led}
+        sizes = self._sizes.get(account.name, _NO_SIZES)
         return _Report(clients, leafnodes, streams.api_total, streams.api_errors, sizes)
 
     def _send_usage(
@@ -139,10 +167,7 @@ class ClusterUsage(NoteReceiver):
                 out.u64(connections.newest)
             out.u64(report.api_total)
             out.u64(report.api_errors)
-            out.u64(len(report.stream_bytes))
-            for stream, size in report.stream_bytes.items():
-                out.text(stream)
-                out.u64(size)
+            out.write_raw_bytes(report.sizes.encoded)
         self._notes.send(peers, USAGE, out)
 
     # -- the other servers' usage -------------------------------------------------------------------------------
@@ -163,29 +188,66 @@ class ClusterUsage(NoteReceiver):
         )
 
     def on_peer_offline(self, peer: ServerId) -> None:
+        self._receiving.run(self._forget_connections(peer))
+
+    def _forget_connections(self, peer: ServerId) -> Steps[None]:
         """Stop counting an offline server's connections. Its streams still take up space, so they keep counting."""
-        for name, reports in self._reports.items():
-            known = reports.get(peer)
+        for name in list(self._reports):
+            known = self._reports[name].get(peer)
             if known is not None:
-                reports[peer] = _Report(_NONE, _NONE, known.api_total, known.api_errors, known.stream_bytes)
-                self._update_remote_usage_totals(name)
+                # Without the encoding, the server's next report counts as changed.
+                sizes = _Sizes(b"", known.sizes.by_stream)
+                yield from self._record_report(name, peer, replace(known, clients=_NONE, leafnodes=_NONE, sizes=sizes))
 
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
-        if topic != USAGE:
-            return
-        is_complete, wants_reply = body.read_bool(), body.read_bool()
+        if topic == USAGE:
+            self._receiving.run(self._receive_reports(sender, body))
+
+    def _receive_reports(self, sender: ServerId, body: Reader) -> Steps[None]:
         news: dict[str, _Report] = {}
-        for _ in range(body.count()):
-            name = body.text()
-            news[name] = _read_report(body)
+        try:
+            is_complete, wants_reply = body.read_bool(), body.read_bool()
+            for _ in range(body.count()):
+                name = body.text()
+                news[name] = yield from _read_report(body, self._reports.get(name, {}).get(sender, _EMPTY).sizes)
+        except CorruptData as error:
+            self._engine.log_rate_limited(Level.ERROR, f"Invalid account state from {sender}: {error}")
+            return
         if is_complete:
             news = {name: _EMPTY for name, reports in self._reports.items() if sender in reports} | news
         for name, report in news.items():
-            self._reports.setdefault(name, {})[sender] = report
-            self._update_remote_usage_totals(name)
+            yield from self._record_report(name, sender, report)
             self._enforce_connection_limits(name)
         if wants_reply:
             self._send_usage([sender], self._sent, is_complete=True, wants_reply=False)
+
+    def _record_report(self, name: str, sender: ServerId, report: _Report) -> Steps[None]:
+        reports = self._reports.setdefault(name, {})
+        before, reports[sender] = reports.get(sender, _EMPTY).sizes, report
+        self._update_remote_usage_totals(name)
+        if report.sizes is not before:
+            yield from self._update_remote_sizes(name, list(before.by_stream | report.sizes.by_stream))
+        yield 1
+
+    def _update_remote_sizes(self, name: str, stream_names: list[str]) -> Steps[None]:
+        """Give each stream the largest size that an online server reports, or else an offline one."""
+        jetstream = self._broker.jetstream
+        for stream in stream_names:
+            account = self._engine.accounts.get(name)
+            if account is None:
+                return
+            sizes = [
+                (peer in self._notes.peers, each.sizes.by_stream[stream])
+                for peer, each in self._reports[name].items()
+                if stream in each.sizes.by_stream
+            ]
+            if sizes:
+                account.remote.stream_bytes[stream] = max(sizes)[1]
+            else:
+                account.remote.stream_bytes.pop(stream, None)
+            if jetstream is not None and name in jetstream.streams:
+                jetstream.streams[name].quota.recount_stream(stream)
+            yield 1
 
     def _update_remote_usage_totals(self, name: str) -> None:
         account, reports = self._engine.accounts.get(name), self._reports.get(name)
@@ -196,13 +258,6 @@ class ClusterUsage(NoteReceiver):
         remote.leafnodes = sum([each.leafnodes.count for each in reports.values()])
         remote.api_total = sum([each.api_total for each in reports.values()])
         remote.api_errors = sum([each.api_errors for each in reports.values()])
-        offline: dict[str, int] = {}
-        online: dict[str, int] = {}
-        for peer, report in reports.items():
-            sizes = online if peer in self._notes.peers else offline
-            for stream, size in report.stream_bytes.items():
-                sizes[stream] = max(size, sizes.get(stream, 0))
-        remote.stream_bytes = offline | online
 
     # -- limits -------------------------------------------------------------------------------------------------
 
@@ -240,10 +295,24 @@ def _inbound_leafnodes(account: Account) -> list[Connection]:
     return [each for each in account.leafnodes.values() if isinstance(each, Connection) and each.admitted is not None]
 
 
-def _read_report(body: Reader) -> _Report:
+def _read_report(body: Reader, previous: _Sizes) -> Steps[_Report]:
     clients, leafnodes = _Connections(body.u64(), body.u64()), _Connections(body.u64(), body.u64())
-    report = _Report(clients, leafnodes, body.u64(), body.u64())
+    api_total, api_errors = body.u64(), body.u64()
+    if previous.encoded and body.skip(previous.encoded):
+        return _Report(clients, leafnodes, api_total, api_errors, previous)
+    sizes: dict[str, int] = {}
     for _ in range(body.count()):
         stream = body.text()
-        report.stream_bytes[stream] = body.u64()
-    return report
+        sizes[stream] = body.u64()
+        yield 1
+    return _Report(clients, leafnodes, api_total, api_errors, (yield from _encode_sizes(sizes)))
+
+
+def _encode_sizes(sizes: dict[str, int]) -> Steps[_Sizes]:
+    out = Writer()
+    out.u64(len(sizes))
+    for stream, size in sizes.items():
+        out.text(stream)
+        out.u64(size)
+        yield 1
+    return _Sizes(out.to_bytes(), sizes)

@@ -1,6 +1,6 @@
 """The policies with which a clustered server recovers from lost servers, lost quorums and lost data.
 
-Every two seconds, ``Node._run_recovery_policies`` runs the policies on the server's groups in this order:
+Every two seconds, ``Node._run_periodic_checks`` runs the policies on the server's groups in this order:
 
 1. ``membership_manager`` runs only on the meta leader. The manager adds new servers to the cluster, moves streams off
    removed servers, and adds missing replicas.

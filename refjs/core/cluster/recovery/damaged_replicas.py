@@ -10,36 +10,35 @@ from refjs.core.cluster.logs import ClusterLogs
 from refjs.core.cluster.recovery.message_repair import ask_if_peers_broken
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.cluster.roster import Roster
+from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
-from refjs.core.types.units import Nanos
+from refjs.core.types.steps import Steps
 
 
-def recover_damaged_replicas(logs: ClusterLogs, now: Nanos) -> None:
+def recover_damaged_replicas(logs: ClusterLogs) -> Steps[None]:
     """Make each damaged replica transfer leadership if it is the leader, or request a snapshot if it is not.
 
     A replica that has only lost messages does neither, because it fetches them (``recovery.message_repair``).
     """
-    for group in logs.groups.values():
-        if group.health is not ReplicaHealth.BROKEN:
-            continue
-        if group.raft.leads():
-            if not ask_if_peers_broken(logs, group):
-                group.transfer_leadership(now)
-        else:
-            group.raft.renew(now)
-            group.schedule_processing()
+    for group in walk_values(logs.groups):
+        if group.health is ReplicaHealth.BROKEN:
+            if not group.raft.leads():
+                group.raft.renew(logs.now)
+                group.schedule_processing()
+            elif not ask_if_peers_broken(logs, group):
+                group.transfer_leadership(logs.now)
+        yield 1
 
 
-def hand_over_if_jetstream_disabled(logs: ClusterLogs, jetstream: JetStream, roster: Roster, now: Nanos) -> None:
+def hand_over_if_jetstream_disabled(logs: ClusterLogs, jetstream: JetStream, roster: Roster) -> Steps[None]:
     """Transfer leadership of streams whose account does not have JetStream enabled on this server.
 
     Leadership moves to a server on which the stream's account has JetStream enabled. An account can have JetStream
     enabled on only some servers during a rolling configuration reload, or if the operator forgot to update a server.
     """
-    asleep = jetstream.disabled_accounts_with_streams()
-    for known in jetstream.assignments() if asleep else []:
-        group = logs.groups.get(known.group)
-        if group is not None and known.account in asleep and group.raft.leads():
+    for known in jetstream.walk_assignments() if jetstream.unserved_stream_assignments() else ():
+        group, now = logs.groups.get(known.group), logs.now
+        if group is not None and known.account not in jetstream.streams and group.raft.leads():
             progress = group.raft.state.progress
             awake = [
                 peer
@@ -54,3 +53,4 @@ def hand_over_if_jetstream_disabled(logs: ClusterLogs, jetstream: JetStream, ros
                 turn = group.raft.term // 2
                 group.raft.transfer(successors[turn % len(successors)], now)
                 group.schedule_processing()
+        yield 1

@@ -13,6 +13,7 @@ from refjs.core.cluster.group import Group
 from refjs.core.cluster.logs import META, ClusterLogs
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.cluster.roster import Roster
+from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.stream_host import StreamHost
@@ -20,6 +21,7 @@ from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 10 * SECOND
@@ -43,15 +45,16 @@ class LostQuorums:
         self._reported_at: dict[str, Nanos] = {}
         self._leaderless_streams = LeaderlessStreams()
 
-    def publish_advisories(self, jetstream: JetStream, now: Nanos) -> None:
+    def publish_advisories(self, jetstream: JetStream) -> Steps[None]:
         """Publish an advisory for each stream that has lost its quorum.
 
         Every remaining replica publishes its own lost-quorum advisory, because the stream has no leader to do so.
         """
-        reported, self._reported_at = self._reported_at, {}
+        reported, self._reported_at, now = self._reported_at, {}, self._logs.now
         is_left_out = _is_leaderless(self._logs.groups[META], now) and self._roster.is_meta_leader_reported(now)
         self._logs.left_out = self._roster.peers_without_meta_leader(now) if is_left_out else set()
-        for group in self._logs.groups.values():
+        for group in walk_values(self._logs.groups):
+            now = self._logs.now
             is_lost = _is_quorum_lost(group, now)
             # A server that is cut off from a working cluster does not answer clients, because the other servers will.
             group.lacks_quorum = is_lost and not is_left_out
@@ -60,21 +63,23 @@ class LostQuorums:
                 if last is None:
                     _reapply_entries_after_restart(group)
                 if last is None or now - last >= TIMEOUT:
-                    self._report_lost_quorum(group, jetstream, again=last is not None)
+                    yield from self._report_lost_quorum(group, jetstream, again=last is not None)
                     last = now
                 self._reported_at[group.name] = last
-        leaderless = [group.name for group in self._logs.groups.values() if group.is_leaderless()]
-        hosts = {name: host for name in leaderless if (host := jetstream.local_replica_for_group(name)) is not None}
-        self._leaderless_streams.set_direct_get_streams(hosts)
+            yield 1
+        for name in [*self._logs.groups, *self._leaderless_streams.hosts]:
+            is_leaderless = name in self._logs.groups and self._logs.groups[name].is_leaderless()
+            self._leaderless_streams.set_host(name, jetstream.local_replica_for_group(name) if is_leaderless else None)
+            yield 1
 
-    def _report_lost_quorum(self, group: Group, jetstream: JetStream, *, again: bool) -> None:
+    def _report_lost_quorum(self, group: Group, jetstream: JetStream, *, again: bool) -> Steps[None]:
         """Publish a lost-quorum advisory for a stream, or log a warning for the meta group.
 
         A non-voting member publishes no advisory, because it cannot know whether the group has a quorum.
         """
         raft, host = group.raft, jetstream.local_replica_for_group(group.name)
         if host is not None and raft.me in raft.peers and group.health is not ReplicaHealth.HALTED:
-            host.leader_advisory_publisher().publish_quorum_lost(again=again)
+            yield from host.leader_advisory_publisher().publish_quorum_lost(again=again)
         elif group.name == META and not again:
             self._logs.log(Level.WARN, _ALONE)
 
@@ -116,20 +121,19 @@ class LeaderlessStreams:
     """
 
     def __init__(self) -> None:
-        self._hosts: dict[str, StreamHost] = {}
+        self.hosts: dict[str, StreamHost] = {}
         self._subscriptions: dict[str, list[Subscription]] = {}
 
-    def set_direct_get_streams(self, hosts: dict[str, StreamHost]) -> None:
-        """Serve direct gets for the streams in ``hosts``, and stop serving them for all other streams."""
-        for group in [group for group, host in self._hosts.items() if hosts.get(group) is not host]:
-            host = self._hosts.pop(group)
+    def set_host(self, group: str, host: StreamHost | None) -> None:
+        """Serve the direct gets of a group's stream from ``host``, or stop serving them if it is None."""
+        if group in self.hosts and self.hosts[group] is not host:
+            account = self.hosts.pop(group).account
             for subscription in self._subscriptions.pop(group):
-                host.account.unsubscribe(subscription)
-        for group, host in hosts.items():
-            if group not in self._hosts and host.replica.stream.config.allow_direct:
-                self._hosts[group] = host
-                self._subscriptions[group] = direct_get_subscriptions(host.name, _make_direct_get_handler(host))
-                host.account.add_subscriptions(self._subscriptions[group])
+                account.unsubscribe(subscription)
+        if host is not None and group not in self.hosts and host.replica.stream.config.allow_direct:
+            self.hosts[group] = host
+            self._subscriptions[group] = direct_get_subscriptions(host.name, _make_direct_get_handler(host))
+            host.account.add_subscriptions(self._subscriptions[group])
 
 
 def _make_direct_get_handler(host: StreamHost) -> Receiver:

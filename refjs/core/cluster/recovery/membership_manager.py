@@ -17,6 +17,7 @@ from refjs.core.jetstream.api.stream_moves import make_move_entry
 from refjs.core.replica.metadata_entries import AssignStream, FinalizeStream, RemoveStream
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
+from refjs.core.types.steps import Steps
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import MINUTE, Nanos, ServerId
 
@@ -39,41 +40,45 @@ class MembershipManager:
         self._removed: dict[ServerId, Nanos] = {}
         self._unknown_servers: dict[ServerId, None] = {}
 
-    def reconcile_membership(self, jetstream: JetStream, now: Nanos) -> None:
+    def reconcile_membership(self, jetstream: JetStream) -> Steps[None]:
         """Add new servers, move streams off removed servers, and add replicas to under-replicated streams."""
         meta = self._logs.groups[META]
-        self._detect_and_drop_removed_servers(meta, now)
-        self._prune_under_replicated(jetstream)
-        if not meta.raft.leads():
-            return
+        self._detect_and_drop_removed_servers(meta, self._logs.now)
+        yield from self._prune_under_replicated(jetstream)
+        # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``.
+        if meta.raft.leads() and (self._logs.short or jetstream.unserved_stream_assignments()):
+            for known in jetstream.walk_assignments():
+                self._complete(jetstream, known, self._logs.now)
+                yield 1
+        if meta.raft.leads():
+            self._add_new_servers(meta, self._logs.now)
+            for known in jetstream.walk_assignments():
+                self._move_from_removed(jetstream, known, self._logs.now)
+                yield 1
+
+    def _add_new_servers(self, meta: Group, now: Nanos) -> None:
         voters, learners = meta.raft.peers, meta.raft.members.learners
-        self._complete(jetstream, now)
         there = self._eligible_online_servers(now)
         wanted = tuple(sorted({*voters, *learners, *there}))  # a server omitted from this list would be removed
         if (wanted, ()) != (voters, learners):
             reshape(meta.raft, wanted, now, away=tuple([each for each in learners if each not in there]))
             meta.schedule_processing()
-        self._move_from_removed(jetstream, meta, now)
 
-    def _complete(self, jetstream: JetStream, now: Nanos) -> None:
-        """Add one replica to each under-replicated stream for which a suitable server exists.
+    def _complete(self, jetstream: JetStream, known: AssignStream, now: Nanos) -> None:
+        """Add one replica to a stream if it is under-replicated and a suitable server exists.
 
         A stream is never placed back on a server that it was removed from, because the operator is draining that server
         (CLU-CHG-007). A stream without a quorum gets no replica, which could not catch up and would only make its
         server unhealthy.
         """
-        # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``, so
-        # check all of its streams.
-        short, asleep = self._logs.short, jetstream.disabled_accounts_with_streams()
-        away = [str(server) for server in self._members if not self._roster.is_staying(server, now)]
-        for known in jetstream.assignments() if short or asleep else []:
-            has_quorum = 2 * sum([self._roster.is_online(ServerId(each), now) for each in known.peers]) > len(
-                known.peers
-            )
-            if known.move is None and has_quorum and (known.group in short or known.account in asleep):
-                chosen = self._choose_peers_with_added_replica(known, [*away, *short.get(known.group, [])])
-                if chosen:
-                    jetstream.propose(make_move_entry(known, known.config, chosen, now))
+        short = self._logs.short
+        if known.move is not None or (known.group not in short and known.account in jetstream.streams):
+            return
+        if 2 * sum([self._roster.is_online(ServerId(each), now) for each in known.peers]) > len(known.peers):
+            away = [str(server) for server in self._members if not self._roster.is_staying(server, now)]
+            chosen = self._choose_peers_with_added_replica(known, [*away, *short.get(known.group, [])])
+            if chosen:
+                jetstream.propose(make_move_entry(known, known.config, chosen, now))
 
     def _choose_peers_with_added_replica(self, known: AssignStream, unfit: list[str]) -> list[str]:
         """Return the stream's servers plus one new server, or an empty list if none is needed or available."""
@@ -86,12 +91,17 @@ class MembershipManager:
         chosen = self._logs.choose(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
         return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
 
-    def _prune_under_replicated(self, jetstream: JetStream) -> None:
+    def _prune_under_replicated(self, jetstream: JetStream) -> Steps[None]:
         """Drop deleted streams and former cluster members from the record of under-replicated streams."""
         short = self._logs.short
-        if short:
-            groups = [known.group for known in jetstream.assignments() if known.group in short]
-            self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
+        deleted = dict.fromkeys(short)
+        for known in jetstream.walk_assignments() if short else ():
+            deleted.pop(known.group, None)
+            if known.group in short:
+                short[known.group] = [each for each in short[known.group] if each in self._members]
+            yield 1
+        for group in deleted:
+            short.pop(group, None)
 
     def record_committed_members(self, meta: Group) -> None:
         """Record the cluster's committed members as soon as they change.
@@ -148,17 +158,12 @@ class MembershipManager:
             )
             self._logs.log(Level.WARN, text)
 
-    def _move_from_removed(self, jetstream: JetStream, meta: Group, now: Nanos) -> None:
-        """Move streams off removed servers. A stream keeps fewer replicas if no replacement is available."""
-        members = [str(server) for server in meta.raft.members.everybody()]
-        for assignment in jetstream.assignments():
-            left = [peer for peer in assignment.peers if peer in members]
-            if left and len(left) < len(assignment.peers):
-                jetstream.propose(
-                    make_move_entry(
-                        assignment, assignment.config, self._choose_replacement_peers(assignment, left), now
-                    )
-                )
+    def _move_from_removed(self, jetstream: JetStream, known: AssignStream, now: Nanos) -> None:
+        """Move a stream off removed servers. It keeps fewer replicas if no replacement is available."""
+        members = self._logs.groups[META].raft.members.everybody()
+        left = [peer for peer in known.peers if peer in members]
+        if left and len(left) < len(known.peers):
+            jetstream.propose(make_move_entry(known, known.config, self._choose_replacement_peers(known, left), now))
 
     def _choose_replacement_peers(self, assignment: AssignStream, left: list[str]) -> list[str]:
         chosen = self._logs.choose(decode_stream_config(assignment.config), left)

@@ -16,9 +16,11 @@ from refjs.core.cluster.logs import META, ClusterLogs, last_unapplied_revision
 from refjs.core.cluster.membership_change import Change, can_continue_as_sole_voter
 from refjs.core.cluster.replica_health import ReplicaHealth
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.types.log_line import Level
-from refjs.core.types.units import MINUTE, Nanos
+from refjs.core.types.steps import Steps
+from refjs.core.types.units import MINUTE, Nanos, ServerId
 
 RESCUE: Final[Nanos] = 5 * MINUTE
 
@@ -38,32 +40,36 @@ class QuorumOverride:
         self._logs = logs
         self._engine = engine
 
-    def end_if_expired(self, jetstream: JetStream, now: Nanos) -> None:
+    def end_if_expired(self, jetstream: JetStream) -> Steps[None]:
         """Restore the meta group's quorum if the operator's override has expired.
 
         Also lower the quorum of each stream that has lost its majority because servers were removed from the cluster.
         """
-        meta = self._logs.groups[META]
+        meta, now = self._logs.groups[META], self._logs.now
         if meta.rescued_until and (now >= meta.rescued_until or not meta.raft.state.members.lowered):
             meta.rescued_until = 0
             meta.raft.lower_quorum(0, now)
             meta.schedule_processing()
             quorum = meta.raft.state.members.quorum
             self._engine.log(Level.WARN, f"JetStream metadata: unsafe quorum rescue stopped, quorum is {quorum}")
-        if meta.raft.leader:
-            members = meta.raft.members.everybody()
-            for group in self._logs.groups.values():
-                if group.wanted:
-                    # A removed server is ignored, so there is no need to wait until the quorum counts as lost.
-                    is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
-                    group.is_alone = (group.is_alone or is_stuck) and _can_continue_as_sole_voter(group, jetstream)
-                    known: set[str] = {*(() if group.is_alone else members), *group.wanted}
-                    group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
-                    if group.is_leaderless() or group.is_alone:
-                        self._lower_quorum_to_remaining(group, known, now)
-                else:
-                    group.is_alone = False
-                    group.raft.give_up(())
+        for group in walk_values(self._logs.groups):
+            if not meta.raft.leader:
+                return
+            if group.wanted:
+                self._give_up_removed_servers(group, meta.raft.members.everybody(), jetstream)
+            else:
+                group.is_alone = False
+                group.raft.give_up(())
+            yield 1
+
+    def _give_up_removed_servers(self, group: Group, members: tuple[ServerId, ...], jetstream: JetStream) -> None:
+        # A removed server is ignored, so there is no need to wait until the quorum counts as lost.
+        is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
+        group.is_alone = (group.is_alone or is_stuck) and _can_continue_as_sole_voter(group, jetstream)
+        known: set[str] = {*(() if group.is_alone else members), *group.wanted}
+        group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
+        if group.is_leaderless() or group.is_alone:
+            self._lower_quorum_to_remaining(group, known, self._logs.now)
 
     def _lower_quorum_to_remaining(self, group: Group, known: set[str], now: Nanos) -> None:
         """Lower a group's quorum to a majority of its remaining voters, ignoring servers that were removed."""

@@ -15,6 +15,7 @@ from refjs.core.cluster.logs import META, ClusterLogs
 from refjs.core.cluster.recovery.damaged_logs import members_at_index, read_surviving_entries, request_log_reports
 from refjs.core.cluster.recovery.salvage import apply_readable_entries, read_intact_entries
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import Survivors
@@ -27,6 +28,7 @@ from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import DiskError
 from refjs.core.stream.copied import PassOver
 from refjs.core.types.log_line import Level
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 10 * SECOND
@@ -43,18 +45,19 @@ class SingleReplicaRecovery:
         self._logs = logs
         self._engine = engine
 
-    def recover_damaged_streams(self, jetstream: JetStream, now: Nanos) -> None:
+    def recover_damaged_streams(self, jetstream: JetStream) -> Steps[None]:
         """Recover each stream that has a damaged log and no other replica to restore the log from."""
-        if not self._logs.groups[META].raft.leader:
-            return
-        for group in list(self._logs.groups.values()):
-            is_fenced = group.raft.fenced and not group.raft.halted
+        for group in walk_values(self._logs.groups):
+            if not self._logs.groups[META].raft.leader:
+                return
+            is_fenced, now = group.raft.fenced and not group.raft.halted, self._logs.now
             if is_fenced and group.name != META and now - group.last_leader_contact_time() >= TIMEOUT:
                 try:
                     self._recover_stream(group, jetstream, now)
                 except DiskError as error:
                     self._logs.report_disk_error(group, error)
                     group.schedule_processing()
+            yield 1
 
     def _recover_stream(self, group: Group, jetstream: JetStream, now: Nanos) -> None:
         raft, host = group.raft, jetstream.local_replica_for_group(group.name)

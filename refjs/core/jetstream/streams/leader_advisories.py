@@ -15,10 +15,12 @@ from refjs.core.consumer.config import replica_count
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.event_header import begin_event_json, begin_event_json_with_id, new_event_id
+from refjs.core.engine.jobs import walk_values
 from refjs.core.replica.replica import Replica
 from refjs.core.types.log_line import Level
 from refjs.core.types.peer_id import peer_id
 from refjs.core.types.records import PeerInfo
+from refjs.core.types.steps import Steps
 
 _PREFIX: Final = "$JS.EVENT.ADVISORY."
 _TYPE: Final = "io.nats.jetstream.advisory.v1."
@@ -91,7 +93,7 @@ class LeaderAdvisories:
         if self._is_consumer_replicated(consumer):
             self._publish_advisory("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
 
-    def publish_quorum_lost(self, *, again: bool) -> None:
+    def publish_quorum_lost(self, *, again: bool) -> Steps[None]:
         """Publish advisories that the stream and its consumers have lost their quorum (EVT-ADV-013, EVT-ADV-014).
 
         The advisories are published on every call, but the warning is logged only if ``again`` is false.
@@ -99,9 +101,10 @@ class LeaderAdvisories:
         if not again:
             self._engine.log(Level.WARN, f"JetStream cluster stream {self._stream_label()} has NO quorum, stalled")
         self._publish_advisory("STREAM", "quorum_lost", "", "")
-        for consumer in self._replica.consumers.values():
+        for consumer in walk_values(self._replica.consumers):
             if self._is_consumer_replicated(consumer):
                 self._publish_advisory("CONSUMER", "quorum_lost", consumer.name, "")
+            yield 1
 
     def _stream_label(self) -> str:
         return f"'{self._account.name} > {self._replica.stream.config.name}'"
