@@ -37,7 +37,7 @@ def format_client_findings() -> str:
             found.setdefault(finding.title, {})[client] = finding.outcomes
     rows = [["Finding", "Example", "Libraries"], ["---"] * 3]
     for title, clients in sorted(
-        found.items(), key=lambda pair: list(Harm).index(next(iter(pair[1].values()))[0].harm)
+        found.items(), key=lambda pair: [None, *Harm].index(next(iter(pair[1].values()))[0].harm)
     ):
         example = next(iter(clients.values()))[0].scenario.name
         rows.append([title, f"`{example}`", ", ".join(clients)])

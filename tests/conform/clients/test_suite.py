@@ -24,7 +24,7 @@ from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_f
 from refjs.conform.clients.session import Limits
 from refjs.conform.clients.suite import Suite
 from refjs.support.budget import Budget
-from tests.conform.clients.test_results_page import CLIENTS
+from tests.tools.client_findings import CLIENTS
 from tests.support.toolchains import build_driver
 from tests.support.waiting import until
 
