@@ -2,7 +2,7 @@
 
 Stale reads are counted in one pass, using the order of the stream sequences. JetStream does not guarantee linearizable
 reads: a follower or a deposed leader may return old data. A stale read is not a violation by itself, so the number of
-stale reads is only reported as a note on property P2. The search in ``sim.checkers.linearization`` cross-checks
+stale reads is only reported as a note on property P2. The search in ``tests.sim.checkers.linearization`` cross-checks
 ``count_misordered_key_ops`` and ``count_misordered_appends``.
 """
 

@@ -13,7 +13,6 @@ from refjs.models.specification import spin
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.profiles import SAFE, Profile
 from sim.cluster.raft_group import RaftGroup
-from sim.cluster.transitions import Transitions
 from sim.faults import BitFlips, LostDisk
 from sim.histories.history import History
 from sim.mutants.campaign import raft_rules_with_bug
@@ -28,6 +27,7 @@ from sim.world.network import Network
 from sim.world.replica import GROUP
 from sim.world.setup import Setup
 from sim.world.world import World
+from tests.models.transitions import Transitions
 
 pytestmark = pytest.mark.needs("spin", "gcc")
 

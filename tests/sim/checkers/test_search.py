@@ -6,10 +6,10 @@ from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
 from sim.checkers.evidence import Evidence, Publish, Read
-from sim.checkers.linearization import ABSENT, append, fetch, linearization, read, write
 from sim.checkers.publish_order import check_expected_last_seq
 from sim.checkers.stale_reads import count_misordered_appends, count_misordered_key_ops
 from sim.histories.records import Outcome, Reading
+from tests.sim.checkers.linearization import ABSENT, append, fetch, linearization, read, write
 
 Span = tuple[int, int]
 SPANS = st.tuples(st.integers(0, 14), st.integers(0, 6)).map(lambda pair: (pair[0], pair[0] + pair[1]))

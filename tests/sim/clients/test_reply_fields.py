@@ -16,10 +16,10 @@ import sim.clients
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.verdict import Kind
 from sim.clients.applications import AckMetadata
-from sim.clients.reply_fields import JUDGES
 from sim.histories.history import History
 from sim.histories.records import Completed, Invoked, Outcome, Reading, Record
 from sim.histories.response import Response
+from tests.sim.clients.reply_fields import JUDGES
 
 COMPARE_WHOLE_REPLIES: Final = ("script", "cluster_scripts", "recorded_responses", "vector_client")
 CLIENTS: Final = [
