@@ -85,7 +85,7 @@ def _compile(flags: str = "") -> None:
 
 def _train() -> None:
     """Run what is to be fast; the counts are written beside the object files."""
-    command = [sys.executable, "-c", "from sim.commands.benchmark import exercise; exercise()"]
+    command = [sys.executable, "-c", "from benchmarks.simulator import exercise; exercise()"]
     subprocess.run(command, cwd=TREE, env={**os.environ, "PYTHONPATH": str(TREE)}, check=True)
 
 

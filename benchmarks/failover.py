@@ -29,11 +29,11 @@ from nats.aio.msg import Msg
 from benchmarks.cases import ROOT
 from benchmarks.cluster import pause
 from benchmarks.generated import put
+from benchmarks.simulated_cluster import LargeCluster
 from refjs.core.cluster.logs import META
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from sim.cluster.many_servers import LargeCluster
 
 KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "nats-server": RealServer}
 TARGET: Final = ROOT / "notebooks" / "failover.json"

@@ -89,7 +89,7 @@ def _steps(step: Callable[[], None], drain: Callable[[], bytes], *, quick: bool)
 
 def _simulator(only: str, timeout: float) -> list[Figure]:
     """Return the simulator's own figures, whose names say their unit first."""
-    measured = _module("sim.commands.benchmark")
+    measured = _module("benchmarks.simulator")
     if measured is None or only not in "simulator":
         return []
     end = time.monotonic() + timeout

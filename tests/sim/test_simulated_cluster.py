@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sim.cluster.many_servers import LargeCluster
+from benchmarks.simulated_cluster import LargeCluster
 
 
 def test_benchmark_cluster_acks_publishes_and_fails_over_quickly() -> None:
