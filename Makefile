@@ -48,9 +48,9 @@ types: $(CURRENT) ## 19 s | run mypy --strict on the source
 	@echo "Checking types..."
 	@$(BIN)/mypy
 
-types-all: $(CURRENT) ## | run mypy --strict on the tests and benchmarks as well
+types-all: $(CURRENT) ## | run mypy --strict on the tests, tools and benchmarks as well
 	@echo "Checking types..."
-	@$(BIN)/mypy -p refjs -p sim -p tests -p benchmarks
+	@$(BIN)/mypy -p refjs -p sim -p tests -p tools -p benchmarks
 
 imports: $(CURRENT) ## 1 s | check that packages import only from lower layers
 	@NO_COLOR=1 $(BIN)/lint-imports --no-logo
@@ -105,7 +105,7 @@ search: $(CURRENT) ## | give new random traces to the reference, the simulator a
 	@$(BIN)/python -m tests.search $(SEARCH)
 
 mutants: $(CURRENT) ## | run mutation tests on the central modules (long); MUTANTS="--seed 2" selects another sample
-	@$(BIN)/python -m sim.mutants --against tests $(MUTANTS)
+	@$(BIN)/python -m tools.mutants --against tests $(MUTANTS)
 
 constraints: ## | update constraints.txt to the newest versions that pyproject.toml allows
 	@rm -rf build/constraints && $(FIND_PYTHON) && "$$python" -m venv build/constraints

@@ -26,7 +26,18 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 TREE: Final = ROOT / "build" / "compiled"
 LINKED: Final = ("refjs/models", "refjs/conform/spec")
 """Folders that the package reaches by a link."""
-COPIED: Final = ("setup.py", "pyproject.toml", "LICENSE", "refjs", *LINKED, "sim", "benchmarks", "tests", "docs")
+COPIED: Final = (
+    "setup.py",
+    "pyproject.toml",
+    "LICENSE",
+    "refjs",
+    *LINKED,
+    "sim",
+    "benchmarks",
+    "tests",
+    "tools",
+    "docs",
+)
 BUILD_MARKER: Final = ".compiled"
 TESTED: Final = tuple(
     f"tests/{name}"

@@ -14,7 +14,6 @@ Every run is checked for violations and can be replayed from its seed.
 - ``real`` plays plans against real server processes.
 - ``exploration`` generates plans and mutates the plans that add coverage.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
-- ``mutants`` injects bugs into the core to test that the checkers detect them.
 - ``commands`` implements ``refjs sim`` (docs/study-failures/README.md).
 
 ``workbench`` provides a single broker for use in notebooks. The public API consists of the names in ``__all__``

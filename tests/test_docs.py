@@ -19,9 +19,11 @@ from tests.tools.tidy import ROOT, sources
 PAGES: Final = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "notebooks").glob("*.md")])
 _FENCED: Final = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 _LINK: Final = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]+))?\)")
-_PATH: Final = re.compile(r"`((?:refjs|sim|models|tests|benchmarks|notebooks|docs)/[\w./*-]+)`")
-_PATH_IN_DOCSTRING: Final = re.compile(r"(?<![\w/.])((?:refjs|sim|models|tests|benchmarks|docs)/[\w./-]*\w)")
-_DOTTED_NAME: Final = re.compile(r"``((?:refjs|sim|tests|benchmarks|storage|raft|wire|broker|replica)(?:\.\w+)+)``")
+_PATH: Final = re.compile(r"`((?:refjs|sim|models|tests|tools|benchmarks|notebooks|docs)/[\w./*-]+)`")
+_PATH_IN_DOCSTRING: Final = re.compile(r"(?<![\w/.])((?:refjs|sim|models|tests|tools|benchmarks|docs)/[\w./-]*\w)")
+_DOTTED_NAME: Final = re.compile(
+    r"``((?:refjs|sim|tests|tools|benchmarks|storage|raft|wire|broker|replica)(?:\.\w+)+)``"
+)
 _CLASS: Final = re.compile(r"^class (\w+)", re.MULTILINE)
 _HEADING: Final = re.compile(r"^#+ +(.+)$", re.MULTILINE)
 _ANCHOR: Final = re.compile(r'<a id="([^"]+)">')

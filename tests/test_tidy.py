@@ -16,7 +16,7 @@ from tests.tools.tidy import ROOT, Contracts, Source, sources
 
 SHIPPED: Final = sources("refjs", "sim", "models")
 CORE: Final = [source for source in SHIPPED if source.is_core]
-ALL: Final = [*SHIPPED, *sources("tests", "benchmarks")]
+ALL: Final = [*SHIPPED, *sources("tests", "tools", "benchmarks")]
 TEXTS: Final = ("*.py", "*.md", "*.toml", "*.txt", "*.json", "*.ipynb", "Makefile", "run")
 BUILT: Final = frozenset({".venv", "venv", ".git", "build", "demo", ".hypothesis", ".mypy_cache", ".ruff_cache"})
 OF_ONE_MACHINE: Final = re.compile(r"(?<![\w.~])/(?:work|root|home|Users)/\w")
@@ -55,7 +55,7 @@ def test_compiled_modules_outside_the_core_have_no_uncompilable_code() -> None:
 @pytest.mark.long
 def test_nothing_is_multiplied_by_a_boolean() -> None:
     """Optional texts, items and amounts are written with ``if``."""
-    assert broken(tidy.boolean_multiplication, [*SHIPPED, *sources("benchmarks")]) == ""
+    assert broken(tidy.boolean_multiplication, [*SHIPPED, *sources("tools", "benchmarks")]) == ""
 
 
 @pytest.mark.long

@@ -1,7 +1,7 @@
 """Raft replicas that reproduce runtime data-loss bugs from nats-server releases.
 
 Each runtime bug listed in ``sim.cluster.profiles`` is a small class that hooks into the steps of the unmodified Raft
-implementation. Unlike the bugs in ``sim.mutants``, the nats-server bugs need no patches or switches in the production
+implementation. Unlike the bugs in ``tools.mutants``, the nats-server bugs need no patches or switches in the production
 code. A bug that is implemented as a hook can be enabled on a single server, can keep its own state, and also works in
 the compiled build.
 """

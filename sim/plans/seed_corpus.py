@@ -1,6 +1,6 @@
 """Reads and writes the seed corpus, a set of saved plans that together cover every mutation site reached so far.
 
-The plans that add the most coverage come first. ``python -m sim.exploration`` regenerates the corpus. New explorations
+The plans that add the most coverage come first. ``python -m tools.corpus`` regenerates the corpus. New explorations
 start from the corpus, and the test suite runs its first plans.
 """
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from sim.mutants.patch import read_patches
+from tools.mutants.patch import read_patches
 
 FILE: Final = Path(__file__).with_suffix(".yaml")
 BROKEN: Final = read_patches(FILE)

@@ -1,4 +1,4 @@
-# One hundred patches that each break one rule of JetStream, for `python -m sim.mutants --against conform`.
+# One hundred patches that each break one rule of JetStream, for `python -m tools.mutants --against conform`.
 # docs/internals/testing.md describes the format.
 
 - name: rule 0

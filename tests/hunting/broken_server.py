@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 
 from refjs.cli.main import main
-from sim.mutants.patch import apply_mutants, mutant_from_patch
 from tests.hunting.broken_rules import BROKEN
+from tools.mutants.patch import apply_mutants, mutant_from_patch
 
 if __name__ == "__main__":
     chosen = sys.argv.pop(1)

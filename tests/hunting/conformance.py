@@ -1,4 +1,4 @@
-"""``python -m sim.mutants --against conform``: measure which mutants the conformance traces kill.
+"""``python -m tools.mutants --against conform``: measure which mutants the conformance traces kill.
 
 By default the traces run in virtual time, first on the unmutated build and then on each mutant until an answer differs.
 That takes a few CPU seconds and shows which traces can kill a mutant.  ``--sockets`` shows how soon ``refjs conform
@@ -39,9 +39,9 @@ from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT
 from sim.bad_input import BadInputError
-from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
-from sim.mutants.runner import TIMEOUT, Result, Target
 from tests.hunting.broken_rules import FILE
+from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
+from tools.mutants.runner import TIMEOUT, Result, Target
 
 _FINDING_MAX: Final = 240
 _TRACE_SECONDS_MAX: Final = 30.0

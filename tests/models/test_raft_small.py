@@ -13,7 +13,7 @@ from refjs.models.drive import Drive
 from refjs.models.explorer import Exploration, explore
 from refjs.models.raft_scopes import LARGE_SCOPES, MUTANTS, SCOPES, Mutant
 from refjs.models.raft_small import PROPERTY_IDS, Description, RaftModel, Scope
-from sim.mutants.patch import apply_mutants, load_patch_mutants
+from tools.mutants.patch import apply_mutants, load_patch_mutants
 
 # States, transitions and depth. A change means that the transition functions changed, so review it before updating.
 EXPECTED: Final = {
@@ -92,9 +92,7 @@ def test_each_mutant_is_detected_by_a_shortest_counterexample(mutant: Mutant) ->
 def test_snapshot_mutants_are_detected(name: str, where: str, property_id: str) -> None:
     """A snapshot that is incomplete, or that undoes later entries, violates a property."""
     scope = next(scope for scope in SCOPES if scope.name.startswith(f"{where}:"))
-    with apply_mutants(
-        next(mutant for mutant in load_patch_mutants() if mutant.name == name)
-    ):
+    with apply_mutants(next(mutant for mutant in load_patch_mutants() if mutant.name == name)):
         violation = seen(scope).violation
     assert violation is not None
     assert violation.property_id == property_id

@@ -15,9 +15,6 @@ from sim.cluster.profiles import SAFE, Profile
 from sim.cluster.raft_group import RaftGroup
 from sim.faults import BitFlips, LostDisk
 from sim.histories.history import History
-from sim.mutants.campaign import raft_rules_with_bug
-from sim.mutants.patch import apply_mutants, load_patch_mutants
-from sim.mutants.triggers import TRIGGERS
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.raft_group import raft_group
@@ -28,6 +25,9 @@ from sim.world.replica import GROUP
 from sim.world.setup import Setup
 from sim.world.world import World
 from tests.models.transitions import Transitions
+from tools.mutants.campaign import raft_rules_with_bug
+from tools.mutants.patch import apply_mutants, load_patch_mutants
+from tools.mutants.triggers import TRIGGERS
 
 pytestmark = pytest.mark.needs("spin", "gcc")
 

@@ -17,7 +17,6 @@ from sim.conformance_pass import conformance_plans
 from sim.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.exploration.mutators import FUZZ, SHARES, apply_mutators
 from sim.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
-from sim.exploration.sites import minimize_corpus
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import AddConsumer, AddStream, Backup, Burst, Delete, Play, Serving
@@ -27,6 +26,7 @@ from sim.scenarios.plan_generator import generate_complete_plan, is_feasible_and
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
+from tools.corpus.sites import minimize_corpus
 
 SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in fuzzable_scenarios()]
 PIECE: Final = 20

@@ -13,12 +13,12 @@ import pytest
 from refjs.cli.main import main
 from sim.checkers.verdict import Kind
 from sim.cluster.profiles import NATS_2_12_1, PROFILES, SAFE, KnownBug
-from sim.commands.gallery_page import PAGE, page, row
 from sim.plans.plan import parse_plan
 from sim.scenarios.findings import FINDINGS, Finding
 from sim.scenarios.gallery import Reproduction, find_matching_violation, play, show
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup
+from tools.gallery_page import PAGE, page, row
 
 PUBLISHED = {
     *("7564", "7567", "7549", "7556", "6888", "7545"),  # Jepsen's reports
@@ -115,7 +115,7 @@ def test_later_releases_have_a_subset_of_earlier_bugs() -> None:
 
 
 def test_generated_gallery_page_is_up_to_date() -> None:
-    """``python -m sim.commands.gallery_page`` would change nothing."""
+    """``python -m tools.gallery_page`` would change nothing."""
     assert PAGE.read_text() == page([row(exhibit_of(finding)) for finding in FINDINGS])
 
 

@@ -9,7 +9,6 @@ import pytest
 
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
-from sim.commands.plan_page import PAGE, update_generated_block
 from sim.faults import Kill, Partition, Reshape, SlowClient
 from sim.histories.records import Outcome
 from sim.plans.actions import (
@@ -30,12 +29,13 @@ from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
 from tests.core.types.saved_files import ways_to_save
 from tests.tools.tidy import ROOT
+from tools.plan_page import PAGE, update_generated_block
 
 BRIEF = "heal_ms: 1\nend_ms: 2\n"
 
 
 def test_the_page_of_faults_and_actions_is_current() -> None:
-    """``python -m sim.commands.plan_page`` would change nothing."""
+    """``python -m tools.plan_page`` would change nothing."""
     page = (ROOT / PAGE).read_text()
     assert update_generated_block(page) == page
 

@@ -10,11 +10,11 @@ from refjs.core.replica.stream_log import StreamLog
 from refjs.core.stream import message_index, store
 from sim import SCENARIOS, Plan, run
 from sim.cluster.small_sizes import small_sizes
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.probes import Probes
 from sim.plans.actions import AddConsumer, AddStream, Ids, Publish, Pull
 from sim.plans.plan import BadPlanError
 from sim.world.setup import Setup
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.probes import Probes
 
 
 def test_small_sizes_patches_every_importer_and_is_undone() -> None:

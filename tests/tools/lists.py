@@ -9,11 +9,11 @@ from typing import Final, Literal, get_args
 import msgspec
 
 from benchmarks.generated import put
-from sim.commands.plan_page import update_generated_block
 from sim.histories.records import Record
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
 from tests.tools.client_findings import format_client_findings
 from tests.tools.tidy import ROOT
+from tools.plan_page import update_generated_block
 
 FOLDER: Final = ROOT / "docs" / "lists"
 

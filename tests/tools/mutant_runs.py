@@ -20,8 +20,8 @@ from typing import Any, Final, Self, TypeAlias
 import pytest
 
 from refjs.testing.virtual import VirtualServer
-from sim.mutants.patch import Mutant, apply_mutants, find_function_code_object, module_path
 from tests.support.virtual_api import ask, connect
+from tools.mutants.patch import Mutant, apply_mutants, find_function_code_object, module_path
 
 BUILD: Final = Path("build/mutants")
 _TIMEOUT_SECONDS: Final = 2

@@ -1,4 +1,4 @@
-"""``python -m sim.mutants --against tests`` (``make mutants``): measure which mutants the test suite kills.
+"""``python -m tools.mutants --against tests`` (``make mutants``): measure which mutants the test suite kills.
 
 Each mutant runs against the tests that cover its line, quickest first, until one fails or times out.  Equivalent
 mutants are listed with their reasons in ``equivalent_mutants.txt`` and are not counted.
@@ -19,10 +19,10 @@ from typing import Final
 import pytest
 
 from sim.bad_input import BadInputError
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import Mutant
-from sim.mutants.runner import Result, Target
 from tests.tools.mutant_runs import Runner
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.patch import Mutant
+from tools.mutants.runner import Result, Target
 
 CENTRAL: Final = (
     "refjs.core.stream.stream",

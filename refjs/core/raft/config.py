@@ -20,7 +20,7 @@ class RaftRules:
 
     A deviation from Raft has a switch only if the simulator must enable the deviation for a single server or a single
     run. The simulator models each nats-server release as a set of ``RaftRules`` switches (``sim.cluster.profiles``).
-    The model checker explores the effect of each switch. Other injected bugs need no switch, because ``sim.mutants``
+    The model checker explores the effect of each switch. Other injected bugs need no switch, because ``tools.mutants``
     replaces a core function for the whole process.
     """
 

@@ -19,10 +19,10 @@ from refjs.core.types.units import SECOND
 from sim.checkers.online.replica_audit import Auditor
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Unequal, Unlogged
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import apply_mutants
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import generate_plan, run
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.patch import apply_mutants
 
 CONSUMER = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND, max_deliver=-1)
 

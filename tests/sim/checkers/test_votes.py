@@ -6,8 +6,8 @@ from sim import SCENARIOS, run
 from sim.checkers.evidence import collect
 from sim.checkers.leadership import check_election_safety
 from sim.histories.records import Elected
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import apply_mutants
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.patch import apply_mutants
 
 
 def test_leader_elected_without_a_quorum_is_flagged() -> None:

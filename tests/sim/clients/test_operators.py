@@ -27,8 +27,6 @@ from sim.faults import (
 )
 from sim.histories.records import Action as Asked
 from sim.histories.records import Mark, Marked, Outcome, Placed
-from sim.mutants.campaign import run_seed_with_mutant
-from sim.mutants.patch import load_patch_mutants
 from sim.pictures.story import describe_run
 from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
 from sim.plans.plan import BadPlanError, Plan
@@ -38,6 +36,8 @@ from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup
+from tools.mutants.campaign import run_seed_with_mutant
+from tools.mutants.patch import load_patch_mutants
 
 HEAL_MS, END_MS = 12_000, 25_000
 CLIENTS: Final[tuple[Action, ...]] = (

@@ -12,11 +12,11 @@ from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, encode
 from sim import SCENARIOS, Plan, run
 from sim.histories.records import VectorPlayed
-from sim.mutants.patch import Patch, apply_mutants, mutant_from_patch
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, load_plan
 from sim.world import setup
 from tests.search.simulator import judge_plan, plan_for
+from tools.mutants.patch import Patch, apply_mutants, mutant_from_patch
 
 
 def publishes(builder: TraceBuilder | None = None) -> Trace:

@@ -7,13 +7,13 @@ from itertools import pairwise
 import pytest
 
 from sim.histories.records import Mark, Marked, VectorPlayed
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import apply_mutants
 from sim.plans.actions import Action, AddStream, Backup, Converse, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from sim.world.setup import Setup
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.patch import apply_mutants
 
 
 def talked(servers: int, *actions: Action, end_ms: int = 40_000) -> Run:

@@ -6,14 +6,14 @@ import pytest
 
 from sim.checkers.verdict import Kind
 from sim.faults import Kill, LostDisk
-from sim.mutants.campaign import format_evidence_table, kill, run_seed_with_mutant
-from sim.mutants.patch import Mutant, Patch, load_patch_mutants
-from sim.mutants.runner import Result
 from sim.plans.actions import Ids, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from sim.shrinking import plan_size
+from tools.mutants.campaign import format_evidence_table, kill, run_seed_with_mutant
+from tools.mutants.patch import Mutant, Patch, load_patch_mutants
+from tools.mutants.runner import Result
 
 BY_NAME = {mutant.name: mutant for mutant in load_patch_mutants()}
 SAMPLE = {

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from refjs.core.stream.duplicate_window import DuplicateWindow
-from sim.mutants.coverage import Counts, Survey, format_coverage_table, sample_mutants
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import Edit, Mutant, load_patch_mutants
-from sim.mutants.probes import Probes
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan
+from tools.mutants.coverage import Counts, Survey, format_coverage_table, sample_mutants
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.patch import Edit, Mutant, load_patch_mutants
+from tools.mutants.probes import Probes
 
 SCENARIO = "power_cuts"
 
@@ -58,7 +58,7 @@ def test_probes_record_reached_mutants_without_changing_behaviour() -> None:
 
 def test_only_the_harmful_one_of_combined_mutants_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A violation in a run with several mutants is attributed to the mutant that causes it alone."""
-    monkeypatch.setattr("sim.mutants.coverage._SOLO_RUNS", 0)
+    monkeypatch.setattr("tools.mutants.coverage._SOLO_RUNS", 0)
     module = "refjs.core.stream.duplicate_window"
     nothing = Edit(0, 0, b"")
     harmless = replace(mutant(module, "self.ages.append(msg_id)"), identity="harmless", edit=nothing)
@@ -74,8 +74,8 @@ def test_only_the_harmful_one_of_combined_mutants_is_killed(monkeypatch: pytest.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # The limit can expire in a finalizer.
 def test_mutant_that_hangs_is_killed_by_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """A run that takes much longer than it does without the mutant counts as a kill."""
-    monkeypatch.setattr("sim.mutants.coverage._SLOWDOWN_MAX", 0)
-    monkeypatch.setattr("sim.mutants.coverage._GRACE_SECONDS", 0.001)
+    monkeypatch.setattr("tools.mutants.coverage._SLOWDOWN_MAX", 0)
+    monkeypatch.setattr("tools.mutants.coverage._GRACE_SECONDS", 0.001)
 
     assert surveyed([generate_module_mutants("refjs.core.stream.duplicate_window")[0]], range(1, 2))[0].by == (
         "never ends",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sim.mutants.patch import Patch, apply_mutants, mutant_from_patch
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
+from tools.mutants.patch import Patch, apply_mutants, mutant_from_patch
 
 pytestmark = [pytest.mark.long, pytest.mark.req("CON-DLV-011")]
 

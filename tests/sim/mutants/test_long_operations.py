@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from sim.histories.records import Failed
-from sim.mutants.patch import Patch, apply_mutants, mutant_from_patch
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
+from tools.mutants.patch import Patch, apply_mutants, mutant_from_patch
 
 pytestmark = [pytest.mark.long, pytest.mark.req("STR-LIM-015")]
 

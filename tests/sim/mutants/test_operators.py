@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from sim.mutants.operators import generate_module_mutants, sample_mutants
-from sim.mutants.patch import Source, module_source
 from tests.tools.mutants import CENTRAL, EQUIVALENT, equivalent
+from tools.mutants.operators import generate_module_mutants, sample_mutants
+from tools.mutants.patch import Source, module_source
 
 SOURCE = '''"""A module."""
 

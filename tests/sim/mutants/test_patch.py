@@ -18,8 +18,9 @@ import pytest
 
 from refjs.core.stream.duplicate_window import DuplicateWindow
 from sim.bad_input import BadInputError
-from sim.mutants.campaign import scenario_for_patch
-from sim.mutants.patch import (
+from tests.hunting.broken_rules import BROKEN
+from tools.mutants.campaign import scenario_for_patch
+from tools.mutants.patch import (
     CATALOGUE,
     Patch,
     Source,
@@ -33,7 +34,6 @@ from sim.mutants.patch import (
     mutant_from_patch,
     read_patches,
 )
-from tests.hunting.broken_rules import BROKEN
 
 PLANTED = [each for path in sorted(CATALOGUE.parent.glob("planted*.yaml")) for each in read_patches(path)]
 PATCHES = [*read_patches(CATALOGUE), *PLANTED, *BROKEN]

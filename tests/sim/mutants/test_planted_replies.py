@@ -11,10 +11,10 @@ from sim import SCENARIOS, Plan, run
 from sim.checkers.verdict import Kind
 from sim.exploration.search import run_plan_with_coverage
 from sim.histories.records import VectorPlayed
-from sim.mutants.patch import CATALOGUE, apply_mutants, load_patch_mutants
 from sim.plans.actions import Send
 from sim.scenarios import watchdog
 from sim.world.setup import Setup
+from tools.mutants.patch import CATALOGUE, apply_mutants, load_patch_mutants
 
 MUTANTS: Final = {each.name: each for each in load_patch_mutants(CATALOGUE.with_name("planted_replies.yaml"))}
 SEED: Final = 1

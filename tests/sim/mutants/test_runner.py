@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sim.mutants.runner import main
+from tools.mutants.runner import main
 
 ROOT = Path(__file__).parents[3]
 HARMLESS = {
@@ -32,7 +32,7 @@ def written(folder: Path, *patches: object) -> str:
 def test_exploration_kills_a_harmful_patch_but_not_a_harmless_one(tmp_path: Path) -> None:
     """Any consumer triggers the harmful patch, so the shrunk plan has at most a stream and a consumer."""
     words = [written(tmp_path, HARMLESS, HARMFUL), "--minutes", "0.05", "--shrink"]
-    command = [sys.executable, "-m", "sim.mutants", "--against", "explore", *words]
+    command = [sys.executable, "-m", "tools.mutants", "--against", "explore", *words]
     ran = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     first, *plan, survivor, last = ran.stdout.splitlines()
 

@@ -1,8 +1,8 @@
-"""The entry point of ``python -m sim.mutants``."""
+"""The entry point of ``python -m tools.mutants``."""
 
 from __future__ import annotations
 
-from sim.mutants.runner import main
+from tools.mutants.runner import main
 
 if __name__ == "__main__":
     raise SystemExit(main())

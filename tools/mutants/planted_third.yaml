@@ -1,5 +1,5 @@
 # A third set of bugs, written by a model that had not seen the simulator's code. They measure `refjs sim explore`:
-# python -m sim.mutants --against explore sim/mutants/planted_third.yaml
+# python -m tools.mutants --against explore tools/mutants/planted_third.yaml
 
 # Raft, membership, catch-up and metadata.
 

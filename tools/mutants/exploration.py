@@ -1,4 +1,4 @@
-"""``python -m sim.mutants --against explore FILE``: measure which mutants the fuzzer kills within a time budget.
+"""``python -m tools.mutants --against explore FILE``: measure which mutants the fuzzer kills within a time budget.
 
 All mutants that have not been killed yet are applied at the same time. If a run fails, the set of mutants is bisected
 to find the mutant that caused the failure. A mutant is killed if a plan fails with that mutant alone and passes on the
@@ -31,11 +31,11 @@ from sim.exploration.search import (
     run_plan_with_coverage,
     shrink_plan,
 )
-from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
-from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.plans.plan import Plan, in_words
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.shrinking import NothingToShrinkError
+from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
+from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 
 _RUN_SECONDS_MAX: Final = 60.0
 

@@ -1,4 +1,4 @@
-"""``python -m sim.mutants``: select mutants, test them with the chosen method, and report which mutants are killed.
+"""``python -m tools.mutants``: select mutants, test them with the chosen method, and report which mutants are killed.
 
 A ``Target`` is a way of testing that tries to kill the mutants, such as the simulator or the test suite. The targets
 ``tests`` and ``conform`` need a source checkout.
@@ -20,18 +20,18 @@ import msgspec
 from refjs.support.input_files import RECORDS_MAX, read_input_file
 from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
-from sim.mutants.operators import sample_mutants
-from sim.mutants.patch import CATALOGUE, Mutant, load_patch_mutants
 from sim.plans.plan import Plan
+from tools.mutants.operators import sample_mutants
+from tools.mutants.patch import CATALOGUE, Mutant, load_patch_mutants
 
 T = TypeVar("T")
 
 TIMEOUT: Final = "never ends"
 """The text that is reported instead of a checker's name if a mutant was killed by exceeding its time limit."""
 _TARGETS: Final = {
-    "sim": "sim.mutants.campaign:Campaign",
-    "reach": "sim.mutants.coverage:Coverage",
-    "explore": "sim.exploration.planted:Exploration",
+    "sim": "tools.mutants.campaign:Campaign",
+    "reach": "tools.mutants.coverage:Coverage",
+    "explore": "tools.mutants.exploration:Exploration",
     "tests": "tests.tools.mutants:Tests",
     "conform": "tests.hunting.conformance:Conformance",
 }
@@ -96,17 +96,17 @@ def main(argv: Sequence[str] | None = None) -> int:
         mutants = _select_mutants(target, args)
         return _print_mutant_results(mutants, target.run(mutants, args), args.score)
     except (BadInputError, OSError) as error:
-        print(f"sim.mutants: {escape_control_chars(str(error))}", file=sys.stderr)
+        print(f"tools.mutants: {escape_control_chars(str(error))}", file=sys.stderr)
         return 2
     except KeyboardInterrupt:
-        raise SystemExit("sim.mutants: interrupted") from None
+        raise SystemExit("tools.mutants: interrupted") from None
     finally:
         signal.signal(signal.SIGTERM, before)
 
 
 def _parse_arguments(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
     parser = ArgumentParser(
-        prog="python -m sim.mutants", add_help=False, allow_abbrev=False, conflict_handler="resolve"
+        prog="python -m tools.mutants", add_help=False, allow_abbrev=False, conflict_handler="resolve"
     )
     add = parser.add_argument
     add("--against", choices=_TARGETS, default="sim", help="how to test the mutants (default sim)")

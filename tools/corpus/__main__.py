@@ -1,4 +1,4 @@
-"""``python -m sim.exploration``: explore with coverage probes, and regenerate the seed corpus."""
+"""``python -m tools.corpus``: explore with coverage probes, and regenerate the seed corpus."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from sim.bad_input import BadInputError
 from sim.exploration.corpus import Corpus
 from sim.exploration.mutators import SHARES
 from sim.exploration.search import explore, generate_plans
-from sim.exploration.sites import (
+from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
+from tools.corpus.sites import (
     CANDIDATES,
     conformance_script_plans,
     minimize_corpus,
     one_mutant_per_site,
     run_with_rare_site_coverage,
 )
-from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 
 
 def main() -> int:
     """Run an exploration and write the minimized seed corpus. Return 1 if a checker reported a violation."""
-    parser = ArgumentParser(prog="python -m sim.exploration", description="Regenerate the simulator's seed corpus.")
+    parser = ArgumentParser(prog="python -m tools.corpus", description="Regenerate the simulator's seed corpus.")
     parser.add_argument("--minutes", type=float, default=20, metavar="N", help="how long to explore (default 20)")
     parser.add_argument(
         "--scenario",

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from sim.mutants.patch import Edit, Function, Mutant, Source, module_source
+from tools.mutants.patch import Edit, Function, Mutant, Source, module_source
 
 Change: TypeAlias = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
 """A mutation, given as the operator's name, the original AST node and its replacement."""

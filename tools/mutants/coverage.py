@@ -1,8 +1,8 @@
-"""``python -m sim.mutants --against reach``: count how often each scenario triggers and kills each mutant.
+"""``python -m tools.mutants --against reach``: count how often each scenario triggers and kills each mutant.
 
 Simulation runs are deterministic, so a mutant had no effect on a run if the history is the same with and without the
 mutant. A mutant can affect a run only if the run executes the mutated code. Each run is therefore repeated only with
-the mutants whose code the run executes (``sim.mutants.probes``).
+the mutants whose code the run executes (``tools.mutants.probes``).
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from refjs.core.types.rng import Rng
 from refjs.support.terminal import Progress
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.conformance_pass import conformance_plans
-from sim.mutants.campaign import raft_rules_with_bug
-from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit, module_path
-from sim.mutants.probes import Probes
-from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.plans.plan import Plan
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Scenario, collect_garbage, generate_plan, run
+from tools.mutants.campaign import raft_rules_with_bug
+from tools.mutants.operators import generate_module_mutants
+from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit, module_path
+from tools.mutants.probes import Probes
+from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 
 PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstream", "cluster")
 """The packages whose modules are mutated."""

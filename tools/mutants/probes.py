@@ -14,7 +14,7 @@ from importlib import import_module
 from types import CodeType
 from typing import Final, TypeAlias, TypeVar, final
 
-from sim.mutants.patch import Mutant, find_function_code_object, module_path, override_function_code
+from tools.mutants.patch import Mutant, find_function_code_object, module_path, override_function_code
 
 T = TypeVar("T")
 _Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]

@@ -1,6 +1,6 @@
 """Measures which mutation sites each run covers, and minimizes the fuzzing corpus.
 
-A mutation site is a piece of code that an operator in ``sim.mutants.operators`` changes. A mutation site can be a
+A mutation site is a piece of code that an operator in ``tools.mutants.operators`` changes. A mutation site can be a
 statement, part of a condition, or a comparison. A comparison such as ``<=`` counts as covered for boundary mutations
 only if it runs with equal operands. Coverage is measured by injecting probes into the server code, which works only if
 the code is not compiled with mypyc.
@@ -28,11 +28,11 @@ from sim.conformance_pass import plans_for_vectors
 from sim.exploration.corpus import Entry
 from sim.exploration.mutators import generate_random_plan
 from sim.exploration.search import Execution, run_plan_with_coverage
-from sim.mutants.coverage import core_modules, mutants_in_simulated_code
-from sim.mutants.patch import Mutant
-from sim.mutants.probes import Probes
 from sim.plans.plan import Plan
 from sim.scenarios.fuzz import plan_with_scripts
+from tools.mutants.coverage import core_modules, mutants_in_simulated_code
+from tools.mutants.patch import Mutant
+from tools.mutants.probes import Probes
 
 CANDIDATES: Final = 6
 """The number of runs that are saved for each mutation site as candidates for the minimized corpus."""

@@ -1,6 +1,6 @@
 # Bugs that a client can see, but that leave no trace in the records of publishes and deliveries, or need a rare moment.
 # tests/sim/mutants/test_planted_replies.py shows that each is caught. To search for them:
-# python -m sim.mutants --against explore sim/mutants/planted_replies.yaml
+# python -m tools.mutants --against explore tools/mutants/planted_replies.yaml
 - name: a stream list ends at the first reply
   story: A server answers STREAM.LIST as soon as one other server has reported its streams.
   module: refjs.core.cluster.leader_queries

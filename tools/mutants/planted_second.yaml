@@ -1,5 +1,5 @@
 # A second set of bugs, written by a model that had not seen the simulator's code. They measure `refjs sim explore`:
-# python -m sim.mutants --against explore sim/mutants/planted_second.yaml
+# python -m tools.mutants --against explore tools/mutants/planted_second.yaml
 
 # Raft, membership and catch-up.
 

@@ -1,4 +1,4 @@
-"""``python -m sim.mutants --against sim``: run each mutant's scenario seed by seed until a checker reports a violation.
+"""``python -m tools.mutants --against sim``: run each mutant's scenario seed by seed until a checker reports a violation.
 
 A violation does not count if the unmutated build violates the same property in the same run.
 """
@@ -23,17 +23,17 @@ from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Kind
 from sim.cluster.profiles import SAFE
 from sim.cluster.raft_group import RaftGroup
-from sim.mutants.patch import Mutant, Patch, TimeLimitError, apply_mutants, cpu_time_limit, load_patch_mutants
-from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
-from sim.mutants.triggers import TRIGGERS
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, run
 from sim.shrinking import AT_ONCE, Failure, plan_size, shrink
+from tools.mutants.patch import Mutant, Patch, TimeLimitError, apply_mutants, cpu_time_limit, load_patch_mutants
+from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
+from tools.mutants.triggers import TRIGGERS
 
 _RESULTS: Final = Path("build/sensitivity.jsonl")
 _PAGE: Final = Path("docs/lists/mutants.md")
-_MARKER: Final = "<!-- `python -m sim.mutants` writes the rest of this page. -->\n"
+_MARKER: Final = "<!-- `python -m tools.mutants` writes the rest of this page. -->\n"
 _RUN_SECONDS_MAX: Final = 300.0
 
 

@@ -1,5 +1,5 @@
 # Bugs that were written by a model that had not seen the exploration's code. They measure `refjs sim explore`:
-# python -m sim.mutants --against explore sim/mutants/planted.yaml
+# python -m tools.mutants --against explore tools/mutants/planted.yaml
 - name: a restart forgets the last message ID
   story: After a restart or snapshot, Nats-Expected-Last-Msg-Id is compared with an empty ID.
   module: refjs.core.stream.snapshot

@@ -1,0 +1,1 @@
+"""The programs for developing refjs. They are not part of the installed package (docs/internals/testing.md)."""

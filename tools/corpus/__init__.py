@@ -1,0 +1,1 @@
+"""Regenerates the corpus of plans from which an exploration starts."""
