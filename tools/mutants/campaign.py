@@ -1,4 +1,4 @@
-"""``python -m tools.mutants --against sim``: run each mutant's scenario seed by seed until a checker reports a violation.
+"""``python -m tools.mutants --against sim``: run the scenario of each mutant until a checker reports a violation.
 
 A violation does not count if the unmutated build violates the same property in the same run.
 """

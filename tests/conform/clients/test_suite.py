@@ -24,9 +24,9 @@ from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_f
 from refjs.conform.clients.session import Limits
 from refjs.conform.clients.suite import Suite
 from refjs.support.budget import Budget
-from tests.tools.client_findings import CLIENTS
 from tests.support.toolchains import build_driver
 from tests.support.waiting import until
+from tests.tools.client_findings import CLIENTS
 
 ROOT = Path(__file__).parents[3]
 BROKEN = [sys.executable, str(Path(__file__).with_name("broken_driver.py"))]

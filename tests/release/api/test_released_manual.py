@@ -53,7 +53,7 @@ def test_released_simulator_examples_run_unchanged(page: str, released: Path, tm
 
 @pytest.mark.long
 def test_released_application_tests_pass_unchanged(released: Path, tmp_path: Path) -> None:
-    """The tests on the page about testing an application pass with today's fixtures, except the one that shows a failure."""
+    """The tests on the page about testing an application pass, except the one that shows a failure."""
     (tmp_path / "test_shop.py").write_text(read_programs(released)["docs/test-an-application/README.md"])
     assert " passed" in run_python(tmp_path, "-m", "pytest", "-q", "-k", "not test_both_orders_arrive")
 
