@@ -59,19 +59,19 @@ interop: $(CURRENT) ## | run the official clients and the `nats` command against
 	@$(BIN)/python -m pytest $(RERUNS) -m interop tests/interop tests/sim/pictures/test_report.py -rs
 
 matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
-	@$(BIN)/python -m tests.tools.matrix
+	@$(BIN)/python -m tools.matrix
 
 lists: $(CURRENT) ## | write the look-up pages in docs/lists from their sources
-	@$(BIN)/python -m tests.tools.lists
+	@$(BIN)/python -m tools.lists
 
 matrix-check: $(CURRENT)
-	@$(BIN)/python -m tests.tools.matrix --check
+	@$(BIN)/python -m tools.matrix --check
 
 compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there; WHEEL=FILE takes the core from a wheel, FAST=1 runs only the fast tests
 	@$(BIN)/python -m benchmarks.compile_core --test $(if $(FAST),--fast) $(if $(WHEEL),--wheel "$(WHEEL)")
 
 determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed or the Python version
-	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
+	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tools.other_python)" \
 	  $(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
 
 jupyter: $(JUPYTER) ## | open the notebooks in JupyterLab; OPTIONS="--no-browser --port 9999" passes options to it
@@ -79,7 +79,7 @@ jupyter: $(JUPYTER) ## | open the notebooks in JupyterLab; OPTIONS="--no-browser
 	  --ServerApp.root_dir=. --LabApp.default_url=/lab/tree/notebooks/01_leader_crash.ipynb
 
 notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current; WRITE=1 updates them, OTHER=1 tries other parameters
-	@$(BIN)/python -m tests.tools.notebooks $(if $(WRITE),--write) $(if $(OTHER),--other)
+	@$(BIN)/python -m tools.notebooks $(if $(WRITE),--write) $(if $(OTHER),--other)
 
 package-check: $(CURRENT) ## | build the package, install it into new environments and use it there
 	@$(BIN)/python -m pytest -v -m slow tests/release/package
@@ -88,7 +88,7 @@ image-check: $(CURRENT) ## | build the Dockerfile with Buildah and run the image
 	@$(BIN)/python -m pytest -v -rs -m slow tests/release/test_image.py
 
 readme-check: $(CURRENT) ## | run the README's commands in a fresh clone on a bare machine; SKIP="make test" omits one
-	@$(BIN)/python -m tests.tools.readme_commands $(if $(SKIP),--skip "$(SKIP)")
+	@$(BIN)/python -m tools.readme_commands $(if $(SKIP),--skip "$(SKIP)")
 
 wheel: $(CURRENT) ## | build dist/*.whl with the compiled core
 	@REFJS_CORE=compiled $(BIN)/python -m pip wheel --no-deps --no-build-isolation --wheel-dir dist .
@@ -98,7 +98,7 @@ bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
 	@$(BIN)/python -m benchmarks
 
 nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
-	@$(BIN)/python -m tests.tools.nightly $(PART)
+	@$(BIN)/python -m tools.nightly $(PART)
 	$(if $(PART),,@$(MAKE) compiled)
 
 search: $(CURRENT) ## | give new random traces to the reference, the simulator and the storage judges for ten minutes, and save failures in build/search

@@ -13,8 +13,8 @@ import pytest
 
 from benchmarks.generated import headlines
 from refjs.conform.hunting.known_differences import load_known_differences
-from tests.tools import lists
-from tests.tools.tidy import ROOT, sources
+from tools import lists
+from tools.tidy import ROOT, sources
 
 PAGES: Final = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "notebooks").glob("*.md")])
 _FENCED: Final = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)

@@ -10,7 +10,7 @@ import pytest
 from nbformat import NotebookNode, v4
 from PIL import Image
 
-from tests.tools.notebooks import OTHER, SOURCES, check_layout, differences, run_with_other_parameters, set_parameters
+from tools.notebooks import OTHER, SOURCES, check_layout, differences, run_with_other_parameters, set_parameters
 
 PATHS = sorted(SOURCES.glob("*.ipynb"))
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import selection
-from tests.tools import nightly
+from tools import nightly
 
 pytest_plugins = ["pytester"]
 

@@ -11,8 +11,8 @@ from typing import Final
 import pytest
 
 from setup import core_modules
-from tests.tools import tidy
-from tests.tools.tidy import ROOT, Contracts, Source, sources
+from tools import tidy
+from tools.tidy import ROOT, Contracts, Source, sources
 
 SHIPPED: Final = sources("refjs", "sim", "models")
 CORE: Final = [source for source in SHIPPED if source.is_core]

@@ -14,7 +14,7 @@ import pytest
 
 from refjs.cli.main import main
 from tests.support.manual import find_commands, is_accepted, sections
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 SIMULATOR: Final = "study-failures/README.md"
 PLANS: Final = "study-failures/plans.md"

@@ -1,7 +1,7 @@
 """Selects the nats-server release to check a server against, and lists the vectors that each release fails.
 
 The profile of a nats-server release (``refjs.core.types.profile``) describes the release's intended behaviour, and
-``releases.json`` lists the release's known bugs. ``python -m tests.tools.releases`` generates ``releases.json`` by
+``releases.json`` lists the release's known bugs. ``python -m tools.releases`` generates ``releases.json`` by
 running every vector on every release.
 """
 

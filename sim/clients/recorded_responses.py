@@ -2,7 +2,7 @@
 
 A digest shows that a script got a wrong response, but not which one. If a bug affects the reference server too, only
 this archive can supply the expected response. The archive is read only after a digest has differed.
-``python -m tests.tools.recorded_answers`` keeps it current.
+``python -m tools.recorded_answers`` keeps it current.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ import pytest
 
 from refjs.cli.main import COMMANDS, main
 from refjs.support.budget import Budget
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 FORMER: Final = {"--first", "--against", "--url", "--restarts", "--nats-server", "--as", "--profile", "--minutes"}
 METAVARS: Final = {

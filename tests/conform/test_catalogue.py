@@ -10,8 +10,8 @@ import pytest
 
 from refjs.conform import catalogue
 from refjs.conform.catalogue import CatalogueError
-from tests.tools import matrix
-from tests.tools.matrix import ROOT, MatrixError
+from tools import matrix
+from tools.matrix import ROOT, MatrixError
 
 SPEC = ROOT / "docs" / "spec"
 

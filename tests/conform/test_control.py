@@ -26,7 +26,7 @@ from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, profile
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 Server: TypeAlias = Callable[[Trace], Observations]
 

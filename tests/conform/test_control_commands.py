@@ -12,7 +12,7 @@ from typing import Any, Final
 import pytest
 
 from refjs.conform.reports.coverage import INCONCLUSIVE
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 pytestmark = pytest.mark.long
 

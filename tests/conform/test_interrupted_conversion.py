@@ -14,7 +14,7 @@ from typing import Final
 
 import pytest
 
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 _PROGRAM: Final = """
 import itertools, signal, sys

@@ -1,4 +1,4 @@
-"""The recorded responses to the generated cases, which ``python -m tests.tools.recorded_answers`` updates."""
+"""The recorded responses to the generated cases, which ``python -m tools.recorded_answers`` updates."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from refjs.conform.families import cases
 from refjs.conform.families.recorded import load_recorded_digests, trace_digest_key
 from sim.clients.recorded_responses import load_script_responses
 from sim.clients.scripts import recorded_scripts
-from tests.tools.recorded_answers import answers_to
+from tools.recorded_answers import answers_to
 
 
 @pytest.mark.long

@@ -20,7 +20,7 @@ from refjs.conform.releases import (
 )
 from refjs.conform.run import Verdict
 from refjs.core.types.profile import DEFAULT, RELEASES
-from tests.tools.releases import ranges
+from tools.releases import ranges
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ from refjs.server.options import ServerOptions
 from refjs.testing import InProcessServer, RefjsServer
 from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.manual import sections
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 pytestmark = pytest.mark.refjs(frozen=True, start="2030-01-01T00:00:00Z")
 JSON = {"Content-Type": "application/json"}

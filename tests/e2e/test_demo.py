@@ -14,7 +14,7 @@ from refjs.cli import demo
 from refjs.cli.main import main
 from refjs.conform import run_vectors
 from refjs.testing.peer import RealServer, distributed_nats_server
-from tests.tools import newcomer
+from tools import newcomer
 
 
 @pytest.mark.peer

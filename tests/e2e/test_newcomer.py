@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools import newcomer
+from tools import newcomer
 
 SKIPPING = """
 import pytest

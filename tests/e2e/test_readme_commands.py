@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.readme_commands import check, commands
+from tools.readme_commands import check, commands
 
 pytestmark = pytest.mark.needs("git", "bash")
 

@@ -12,7 +12,7 @@ from typing import Final
 import pytest
 
 from tests.support.toolchains import node
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 pytestmark = pytest.mark.interop
 

@@ -19,7 +19,7 @@ from refjs.core.types.units import HOUR, MINUTE, SECOND
 from refjs.oracle.asked_server import DEADLINES_MAX
 from refjs.oracle.command import Oracle
 from refjs.oracle.question import _MESSAGE, _SENT, OPS, SIZE_MAX
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 Answer: TypeAlias = dict[str, Any]
 

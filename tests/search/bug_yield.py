@@ -34,7 +34,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import RELEASES, profile
 from tests.released_server import build_nats_server
 from tests.search.bug_patterns import BugPattern, format_step, load_patterns
-from tests.tools.released_binaries import fetch
+from tools.released_binaries import fetch
 
 FOLDER: Final = Path("build", "yield")
 _AT_A_TIME: Final = 6

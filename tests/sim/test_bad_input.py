@@ -17,7 +17,7 @@ from sim.histories.records import Began, Failed
 from sim.plans.actions import Action, AddStream, Publish, Update
 from sim.plans.plan import BadPlanError, Plan, check, parse_plan
 from sim.world.setup import Setup, Weather
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 BRIEF = "heal_ms: 1\nend_ms: 2\n"
 EXAMPLE = re.findall(

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 ODD = """from dataclasses import replace
 from sim import SCENARIOS

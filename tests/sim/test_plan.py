@@ -28,8 +28,8 @@ from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
 from tests.core.types.saved_files import ways_to_save
-from tests.tools.tidy import ROOT
 from tools.plan_page import PAGE, update_generated_block
+from tools.tidy import ROOT
 
 BRIEF = "heal_ms: 1\nend_ms: 2\n"
 

@@ -17,7 +17,7 @@ from typing import Final
 
 from refjs.cli.main import COMMANDS, SERVE
 from refjs.server.commands.flags import read_flags
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 API_PAGE: Final = "docs/reference/python-api.md"
 """The only page that makes a name public."""

@@ -32,7 +32,7 @@ _TARGETS: Final = {
     "sim": "tools.mutants.campaign:Campaign",
     "reach": "tools.mutants.coverage:Coverage",
     "explore": "tools.mutants.exploration:Exploration",
-    "tests": "tests.tools.mutants:Tests",
+    "tests": "tools.mutants.against_tests:Tests",
     "conform": "tests.hunting.conformance:Conformance",
 }
 

@@ -2,7 +2,7 @@
 
 A generated test case takes its expected responses from refjs, so a regression in refjs would silently change the
 expected responses. The tests detect a regression by comparing the current responses of refjs with the recorded digests.
-``python -m tests.tools.recorded_answers`` regenerates the digests.
+``python -m tools.recorded_answers`` regenerates the digests.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ from refjs.conform.clients.suite import Suite
 from refjs.support.budget import Budget
 from tests.support.toolchains import build_driver
 from tests.support.waiting import until
-from tests.tools.client_findings import CLIENTS
+from tools.client_findings import CLIENTS
 
 ROOT = Path(__file__).parents[3]
 BROKEN = [sys.executable, str(Path(__file__).with_name("broken_driver.py"))]

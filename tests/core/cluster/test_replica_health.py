@@ -16,7 +16,7 @@ from refjs.core.raft.node import Raft
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ServerId
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 ME, OTHER = ServerId("a"), ServerId("b")
 HELD: Final = [Entry(1, 1, EntryKind.NORMAL, b"one")]

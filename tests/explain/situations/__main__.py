@@ -16,7 +16,7 @@ import nats
 from refjs.core.types.profile import DEFAULT
 from tests.explain.situations.faults import FAULTS, Kind, healthy
 from tests.explain.situations.judge import Verdict, play
-from tests.tools.released_binaries import fetch
+from tools.released_binaries import fetch
 
 _SHARE_RIGHT = 0.9
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import pytest
 
 from tests.support.manual import API_PAGE, read_pages, read_programs, sections
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 TEXT: Final = sections("reference/python-api.md")
 DOTTED_NAME: Final = r"`((?:refjs|sim|models)\.[\w.]*\w)[`(]"

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.manual import API_PAGE, find_commands, find_python_blocks, is_accepted, read_programs
 from tests.support.released_refjs import PREVIOUS, check_out
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 _FORMER_NAMES: Final = "docs/reference/former-names.md"
 """The page of 0.5.0 that listed older names. The changelog has their upgrade step."""

@@ -1,7 +1,7 @@
 """Installing refjs into new environments, bare and with each extra alone (``make package-check``).
 
 The wheel is built from this clone, through a source distribution.  Everything runs as on a bare machine
-(``tests.tools.newcomer``), except that the wheel has a compiler and installing from a URL has Git.  A subcommand must
+(``tools.newcomer``), except that the wheel has a compiler and installing from a URL has Git.  A subcommand must
 work if its extra is installed.  Otherwise it must say in one sentence what to install.
 
 Each environment replaces the previous one in the same folder, so that Python and mypy can reuse their caches.
@@ -29,7 +29,7 @@ import pytest
 
 from refjs.cli.main import COMMANDS
 from refjs.testing.peer import ServerProcess
-from tests.tools import newcomer
+from tools import newcomer
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ import refjs
 from refjs.core.storage.store_format import FORMAT
 from refjs.core.types.rules_level import LATEST_RULES
 from tests.support.released_refjs import COMMITS, PREVIOUS, check_out
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 
 @pytest.mark.needs("git")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tools.mutants import CENTRAL, EQUIVALENT, equivalent
+from tools.mutants.against_tests import CENTRAL, EQUIVALENT, equivalent
 from tools.mutants.operators import generate_module_mutants, sample_mutants
 from tools.mutants.patch import Source, module_source
 

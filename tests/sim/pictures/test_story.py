@@ -24,7 +24,7 @@ from sim.pictures.story import INCIDENTS_MAX, describe_run
 from sim.report.content import build_report_data
 from sim.world.setup import Setup
 from tests.sim.histories import SECOND, acked, history, holds, led, quiet, unknown
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 
 def told(run: History) -> list[str]:

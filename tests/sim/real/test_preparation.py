@@ -31,7 +31,7 @@ from sim.world.disk_corruption import files_of_kind, flip_bits
 from sim.world.releases import Release
 from sim.world.settings import ServerSettings
 from sim.world.setup import Setup
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 PRODUCTION = """
 LIMIT: 2GB

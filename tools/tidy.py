@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 FUNCTION_LINES_MAX: Final = 60
 FILE_LINES_MAX: Final = 800
 

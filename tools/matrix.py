@@ -28,9 +28,9 @@ from benchmarks.generated import put
 from refjs.conform import catalogue
 from refjs.conform.catalogue import CatalogueError, Property, Requirement
 from refjs.conform.releases import RECORD
-from tests.tools import release_page
+from tools import release_page
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 TARGET: Final = "build/matrix.md"
 SUMMARY: Final = "docs/spec/README.md"
 RELEASES: Final = "docs/spec/releases.md"
@@ -331,7 +331,7 @@ def render_reference_share(root: Path, matrix: Matrix) -> str:
 
 def main(arguments: list[str], root: Path = ROOT) -> int:
     """Write the matrix and its summary, or with ``--check`` say what is wrong with either; return the exit code."""
-    parser = argparse.ArgumentParser(prog="python -m tests.tools.matrix", description="The requirement matrix.")
+    parser = argparse.ArgumentParser(prog="python -m tools.matrix", description="The requirement matrix.")
     parser.add_argument(
         "--check", action="store_true", help=f"fail on an uncovered rule, or where {SUMMARY} is not current"
     )

@@ -1,7 +1,7 @@
 """``make readme-check``: run the commands of README.md as a newcomer would, on a bare machine.
 
 Every ``$ command`` line of a ``console`` block runs, in order, in one shell.  The shell has the restricted environment
-of ``tests.tools.newcomer``.  If the first command is ``git clone``, its URL stands for this repository and the shell
+of ``tools.newcomer``.  If the first command is ``git clone``, its URL stands for this repository and the shell
 starts in an empty directory.  Otherwise the shell starts in a fresh clone.  A command fails if its exit code is not 0
 or if it takes longer than ``COMMAND_SECONDS``.  Blocks in other languages (``text``, ``sh``) are not run.
 """
@@ -21,9 +21,9 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import IO, Final
 
-from tests.tools import newcomer
+from tools import newcomer
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 COMMAND_SECONDS: Final = 1200
 _BLOCK: Final = re.compile(r"^```console[^\n]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _CLONE: Final = re.compile(r"^git clone (\S+)")

@@ -1,4 +1,4 @@
-"""``python -m tests.tools.recorded_answers``: record the responses to every script, and their digests.
+"""``python -m tools.recorded_answers``: record the responses to every script, and their digests.
 
 The command writes ``refjs/conform/families/recorded.txt`` and ``sim/clients/recorded_responses.zip``. It plays the
 scripts that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
@@ -35,7 +35,7 @@ def _played(trace: Trace) -> Observations:
 
 def main() -> int:
     """Write both files, and name the scripts whose responses have changed."""
-    parser = ArgumentParser(prog="python -m tests.tools.recorded_answers", description=__doc__)
+    parser = ArgumentParser(prog="python -m tools.recorded_answers", description=__doc__)
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
     again: bool = parser.parse_args().anew
     known, digests, kept = load_recorded_digests(), dict[str, str](), list[tuple[Script, Observations]]()

@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 PARTS: Final = {
     "accounts": ("tests/core/account",),
     "consumers": ("tests/core/consumer", "tests/core/subject"),
@@ -61,13 +61,13 @@ def run_part(part: str) -> tuple[bool, str]:
     minutes = (time.monotonic() - started) / 60
     line = f"{part}: {'passed' if has_passed else 'FAILED'} in {minutes:.0f} min"
     if part in PARTS and minutes > _MINUTES_MAX:
-        line += "; split this part in tests/tools/nightly.py"
+        line += "; split this part in tools/nightly.py"
     return has_passed, line
 
 
 def main(arguments: list[str]) -> int:
     """Run the parts, and return 1 if one of them failed."""
-    parser = argparse.ArgumentParser(prog="python -m tests.tools.nightly", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.nightly", description=__doc__)
     parser.add_argument("parts", nargs="*", default=list(PARTS), metavar="PART", help=", ".join(PARTS))
     parts = parser.parse_args(arguments).parts
     for part in parts:

@@ -1,4 +1,4 @@
-"""``python -m tests.tools.prebuild``: build the programs of ``make interop`` in advance.
+"""``python -m tools.prebuild``: build the programs of ``make interop`` in advance.
 
 CI runs this at a low priority while other tests wait for servers. The interop tests then find their builds cached.
 With ``--wheel FOLDER``, the command builds the wheel for ``make package-check`` and ``make compiled`` instead.
@@ -20,7 +20,7 @@ from tests.support import toolchains
 
 def main() -> None:
     """Build the wheel, or every program whose toolchain is installed."""
-    parser = argparse.ArgumentParser(prog="python -m tests.tools.prebuild")
+    parser = argparse.ArgumentParser(prog="python -m tools.prebuild")
     parser.add_argument("--wheel", type=Path, metavar="FOLDER", help="build the wheel into this folder")
     folder = parser.parse_args().wheel
     if folder is not None:

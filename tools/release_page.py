@@ -23,7 +23,7 @@ This page lists the intentional changes and the defects of each nats-server rele
 explains how the two are distinguished.
 
 `make matrix` generates this page from the profiles (`refjs/core/types/profile.py`), the conformance vectors and
-`refjs/conform/releases.json`. To update that JSON file, run `python -m tests.tools.releases FOLDER`, which runs every
+`refjs/conform/releases.json`. To update that JSON file, run `python -m tools.releases FOLDER`, which runs every
 vector against every release."""
 
 

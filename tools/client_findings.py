@@ -9,7 +9,7 @@ from refjs.conform.clients.record import Harm
 from refjs.conform.clients.scenarios import select_scenarios
 from refjs.conform.clients.suite import Outcome
 from refjs.conform.run import Verdict
-from tests.tools.tidy import ROOT
+from tools.tidy import ROOT
 
 CLIENTS = {
     "go/baseline.json": "nats.go",

@@ -19,10 +19,10 @@ from typing import Final
 import pytest
 
 from sim.bad_input import BadInputError
-from tests.tools.mutant_runs import Runner
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Mutant
 from tools.mutants.runner import Result, Target
+from tools.mutants.suite_runs import Runner
 
 CENTRAL: Final = (
     "refjs.core.stream.stream",
@@ -86,7 +86,7 @@ class Tests(Target):
         parser.set_defaults(score=92)
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> list[Result]:
-        """This is not a generator, because the runner's progress thread must not exist while processes are forked."""
+        # This is not a generator, because the runner's progress thread must not exist while processes are forked.
         if any(mutant.edit is None for mutant in mutants):
             raise BadInputError("a patch with `switch` cannot run against the tests: use --against sim")
         reasons, modules = equivalent(EQUIVALENT.read_text()), list(dict.fromkeys(each.module for each in mutants))

@@ -1,4 +1,4 @@
-"""``python -m tests.tools.other_python`` prints an interpreter of another minor release that can run the simulator.
+"""``python -m tools.other_python`` prints an interpreter of another minor release that can run the simulator.
 
 The interpreter gets its own environment in ``build``, with the packages that the simulator needs. If there is no other
 Python, nothing is printed.
@@ -12,7 +12,7 @@ from pathlib import Path
 from shutil import which
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 HOME: Final = ROOT / "build" / "other-python"
 NAMES: Final = ("python3.14", "python3.13", "python3.12", "python3.11")
 NEEDED: Final = ("simpy", "networkx", "msgspec", "numpy", "pyyaml")

@@ -11,9 +11,9 @@ import msgspec
 from benchmarks.generated import put
 from sim.histories.records import Record
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
-from tests.tools.client_findings import format_client_findings
-from tests.tools.tidy import ROOT
+from tools.client_findings import format_client_findings
 from tools.plan_page import update_generated_block
+from tools.tidy import ROOT
 
 FOLDER: Final = ROOT / "docs" / "lists"
 

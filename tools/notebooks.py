@@ -25,7 +25,7 @@ from nbclient.exceptions import CellExecutionError, CellTimeoutError
 from nbformat import NotebookNode
 from PIL import Image, ImageChops
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 SOURCES: Final = ROOT / "notebooks"
 TARGETS: Final = ROOT / "build" / "notebooks"
 CELL_SECONDS: Final = 300
@@ -245,7 +245,7 @@ def _readme_figure(notebook: NotebookNode, *, writes: bool) -> str:
 
 def main() -> int:
     """Run the notebooks, and return the number that failed as the exit code."""
-    parser = argparse.ArgumentParser(prog="python -m tests.tools.notebooks", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.notebooks", description=__doc__)
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--write", action="store_true", help="store the new outputs in the notebooks")
     mode.add_argument("--other", action="store_true", help="use a second set of parameters, and check the conclusions")

@@ -1,4 +1,4 @@
-"""``python -m tests.tools.newcomer COMMAND...``: run a command in a fresh clone, as on a bare machine.
+"""``python -m tools.newcomer COMMAND...``: run a command in a fresh clone, as on a bare machine.
 
 The environment has an empty home directory and an empty cache.  Its PATH has only Python, make and basic shell
 utilities: no Go, Node.js, SPIN or C compiler.  Only the settings that pip needs to reach its index are kept.
@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[1]
 UTILITIES: Final = (
     *("awk", "basename", "bash", "cat", "chmod", "cp", "cut", "dirname", "env", "false", "find", "grep", "head", "ln"),
     *("ls", "make", "mkdir", "mv", "rm", "sed", "sh", "sleep", "sort", "tail", "touch", "tr", "true", "uname"),
@@ -54,7 +54,7 @@ def clone(folder: Path) -> Path:
 def main(command: list[str]) -> int:
     """Run ``command`` and return its exit code."""
     if not command:
-        print("Name a command, for example: python -m tests.tools.newcomer make test", file=sys.stderr)
+        print("Name a command, for example: python -m tools.newcomer make test", file=sys.stderr)
         return 2
     with tempfile.TemporaryDirectory(prefix="refjs-newcomer-") as name:
         folder = Path(name)

@@ -1,1 +1,0 @@
-"""Maintenance programs for the repository, which ``make`` runs."""
