@@ -122,6 +122,40 @@ def _pull_redeliveries(state: State) -> None:
     state.pull("EACH", max(len(state.host.replica.consumers["EACH"].pending), 1))
 
 
+def _pull_from_all(state: State) -> None:
+    """Leave a waiting pull request on each consumer that has no message."""
+    for name, consumer in list(state.host.replica.consumers.items()):
+        if not consumer.num_pending:
+            state.client.pub(f"$JS.API.CONSUMER.MSG.NEXT.S.{name}", b"1", "inbox")
+            state.net.run(MILLISECOND // 4)
+
+
+def _ack_all_but_oldest(*payloads: bytes) -> Action:
+    """Respond to the pending deliveries of ``EACH``, while the ack wait of the oldest one keeps running."""
+
+    def prepare(state: State) -> None:
+        state.pull("EACH", 1)
+        oldest, *others = (
+            f"$JS.ACK.S.EACH.1.{seq}.{seq}.0.0" for seq in state.host.replica.consumers["EACH"].pending.seqs()
+        )
+        for payload in payloads:
+            for subject in [oldest, *others] if payload == b"+WPI" else others:
+                state.client.pub(subject, payload)
+                state.net.run(MILLISECOND // 4)
+
+    return prepare
+
+
+def _ack_oldest(state: State) -> None:
+    state.await_answer(state.client.ask("$JS.ACK.S.EACH.1.1.1.0.0", b"+ACK"))
+
+
+def _scale_down_others(state: State) -> None:
+    """Give the other streams one replica, so that their servers must report their sizes and consumers."""
+    for name in [f"T{number}" for number in range(state.size // 15) if state.setup.direction == "streams"]:
+        state.require(f"STREAM.UPDATE.{name}", state.require(f"STREAM.INFO.{name}")["config"] | {"num_replicas": 1})
+
+
 def _give_up_pending(state: State) -> None:
     state.client.pub("$JS.API.CONSUMER.MSG.NEXT.S.EACH", b"1", "inbox")
     _wait(SECOND)(state)
@@ -174,6 +208,7 @@ OPERATIONS: Final = {
     "account info": Operation(_request("INFO")),
     "stream create": Operation(_create_stream),
     "stream delete": Operation(_request("STREAM.DELETE.S")),
+    "stream delete, waiting pulls": Operation(_request("STREAM.DELETE.S"), _pull_from_all),
     "stream names": Operation(_request("STREAM.NAMES", {"subject": "s.a"})),
     "stream list": Operation(_request("STREAM.LIST")),
     "stream info": Operation(_request("STREAM.INFO.S"), is_small=True),
@@ -216,6 +251,7 @@ OPERATIONS: Final = {
     "mirror": Operation(_copy(mirror={"name": "S"}), needs_limits=True),
     "source": Operation(_copy(sources=[{"name": "S"}]), needs_limits=True),
     "step down": Operation(_change_leader, needs_cluster=True),
+    "step down, waiting pulls": Operation(_change_leader, _pull_from_all, needs_cluster=True),
     "meta step down": Operation(_change_meta_leader, needs_cluster=True),
     "consumer create": Operation(_NEW),
     "consumer create, filter": Operation(_create_consumer(filter_subject="s.many.*")),
@@ -269,6 +305,8 @@ OPERATIONS: Final = {
     ),
     "push": Operation(_push_everything),
     "ack": Operation(_acknowledge("EACH", b"+ACK"), is_small=True),
+    "ack, oldest": Operation(_ack_oldest, _ack_all_but_oldest(b"+ACK")),
+    "ack, oldest in progress": Operation(_ack_oldest, _ack_all_but_oldest(b"+WPI", b"+ACK")),
     "nak": Operation(_acknowledge("EACH", b"-NAK"), is_small=True),
     "term": Operation(_acknowledge("EACH", b"+TERM"), is_small=True),
     "ack all": Operation(_acknowledge("ALL", b"+ACK")),
@@ -282,5 +320,6 @@ OPERATIONS: Final = {
         _update(max_age=5 * SECOND, duplicate_window=SECOND, allow_msg_ttl=True, subject_delete_marker_ttl=60 * SECOND),
     ),
     "timer, inactive consumer": Operation(_wait(2 * SECOND), _create_consumer("EACH", inactive_threshold=SECOND)),
+    "timer, usage reports": Operation(_wait(11 * SECOND), _scale_down_others, needs_cluster=True),
     "checkpoint": Operation(_keep_writing),
 }

@@ -29,17 +29,16 @@ from refjs.core.cluster.paused_input import PausedInput
 from refjs.core.cluster.pull_recovery import PullRecovery
 from refjs.core.cluster.replica_work import Topic
 from refjs.core.cluster.roster import Roster
+from refjs.core.consumer.request_queue import PullRequest
+from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.timers import Timer
-from refjs.core.jetstream.streams.sessions import (
-    adopt_pins_and_fast_batches,
-    encode_pins_and_fast_batches,
-    take_pull_requests,
-)
+from refjs.core.jetstream.streams.sessions import adopt_pins_and_fast_batches, pack_sessions
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.subject.grammar import is_valid_literal
 from refjs.core.types.log_line import Level
-from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
+from refjs.core.types.steps import WHOLE_TURN, Steps, finish
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId, Subject
 
 REPLY_TIMEOUT: Final[Nanos] = 1500 * MILLISECOND
 """How long a leader waits for the other servers to pause."""
@@ -93,6 +92,9 @@ class Handovers:
         self._sessions: dict[str, bytes] = {}
         """The sessions that this server continues if it is the next leader of a paused group."""
         self._has_resumed = False
+        self._must_release = False
+        """Whether the delayed input of a resumed group waits only for the repeated pull requests, which are older."""
+        self._resending = JobQueue(broker.engine.timers, broker.engine.turn)
         self._timer = Timer(lambda _now: None)
 
     def begin(self, group: Group, successor: ServerId) -> None:
@@ -107,8 +109,7 @@ class Handovers:
             self._pause_input(group.name, scope)
             self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.PAUSE, group.name, scope))
         else:
-            group.raft.transfer(successor, now)
-            group.schedule_processing()
+            self._transfer_leadership(group, successor)
 
     def receive(self, notice: HandoverNotice) -> None:
         """Handle another server's part of a handover."""
@@ -144,14 +145,9 @@ class Handovers:
                 self._broadcast_and_resume_input(name, now)
             elif now >= until or self.input.is_full():
                 self._resume_group_input(name)
-        is_due = self._has_resumed or now >= self.pulls.retry_at
-        if is_due and self.pulls.orphans and self.pulls.resend_orphaned_pulls(now, self.input.is_subject_paused):
-            has_work = True
-            self._broker.engine.router.deliver_server_messages()  # These requests are older than the delayed input.
-        if self._has_resumed:
-            self._has_resumed, has_work = False, True
-            self.input.release(now)
-        self.is_active = bool(self._paused_until or self._departures or self.pulls.orphans)
+        has_work |= self._resend_pulls_and_release_input(now)
+        is_releasing = self._has_resumed or self._must_release
+        self.is_active = bool(self._paused_until or self._departures or self.pulls.orphans or is_releasing)
         deadlines = [
             each.began + (REPLY_TIMEOUT if each.awaited else DRAIN_TIMEOUT) for each in self._departures.values()
         ]
@@ -160,11 +156,31 @@ class Handovers:
         self._logs.timers.set(self._timer, min([*deadlines, *self._paused_until.values()], default=None))
         return has_work
 
+    def _resend_pulls_and_release_input(self, now: Nanos) -> bool:
+        """Return whether any request was repeated or any input was released."""
+        waiting = len(self.pulls.orphans)
+        if not self._resending and (self._has_resumed or now >= self.pulls.retry_at):
+            self._must_release, self._has_resumed = self._must_release or self._has_resumed, False
+            if waiting:
+                self._resending.run(self._resend_pulls())
+                self._broker.engine.router.deliver_server_messages()
+        if self._must_release and not self._resending:
+            self._must_release = False
+            self.input.release(now)
+            return True
+        return len(self.pulls.orphans) < waiting
+
+    def _resend_pulls(self) -> Steps[None]:
+        while self._broker.engine.consumer_stops:  # Until it is stopped, a consumer seems to have two leaders.
+            yield WHOLE_TURN
+        yield from self.pulls.resend_orphaned_pulls(self.input.is_subject_paused)
+
     def flush_paused_input(self, now: Nanos) -> None:
         """Process all delayed input, because this server is about to stop."""
         for name in list(self._paused_until):
             self._resume_group_input(name)
-        self.pulls.resend_orphaned_pulls(now, self.input.is_subject_paused)
+        if not self._broker.engine.consumer_stops:
+            finish(self.pulls.resend_orphaned_pulls(self.input.is_subject_paused))
         self.pulls.tell_clients_to_pull_again()
         self.input.release(now)
 
@@ -186,30 +202,38 @@ class Handovers:
             elif not group.raft.leads():
                 del self._departures[name]
             elif (is_drained := is_paused and self._is_drained(group, now)) or now >= departure.began + DRAIN_TIMEOUT:
-                if is_drained:
-                    self._send_sessions_to_successor(group, departure.successor, now)
-                else:
+                del self._departures[name]
+                host = self._stream_host_of(group)
+                if not is_drained:
                     self._logs.log(
                         Level.WARN, f"JetStream group {name}: the leader steps down with requests in progress"
                     )
-                del self._departures[name]
-                group.raft.transfer(departure.successor, now)
-                group.schedule_processing()
+                if is_drained and host is not None and host.leading:
+                    host.pause.read(self._send_sessions_and_transfer(group, host, departure.successor))
+                else:
+                    self._transfer_leadership(group, departure.successor)
                 has_started = True
         return has_started
 
-    def _send_sessions_to_successor(self, group: Group, successor: ServerId, now: Nanos) -> None:
+    def _send_sessions_and_transfer(self, group: Group, host: StreamHost, successor: ServerId) -> Steps[None]:
         """Send the pins and fast batches to the successor, and hold the pull requests until there is a next leader."""
-        host = self._stream_host_of(group)
-        if host is None or not host.leading:
-            return
-        for subject, request in take_pull_requests(host):
-            self.pulls.queue_until_leader(host.account, subject, request, now)
+
+        def hold_request(subject: Subject, request: PullRequest) -> None:
+            self.pulls.queue_until_leader(host.account, subject, request, self._logs.now)
+            self.is_active = True
+
         writer = Writer()
         writer.u64(group.raft.last_index)
-        encode_pins_and_fast_batches(host, writer)
-        self._sessions[group.name] = writer.to_bytes()  # This server continues if the transfer fails.
-        self._logs.send(successor, group, Topic.SESSIONS, self._sessions[group.name])
+        yield from pack_sessions(host, writer, hold_request)
+        if group.raft.leads() and not group.dropped:
+            if group.name in self._paused_until:  # This server continues if the transfer fails.
+                self._sessions[group.name] = writer.to_bytes()
+            self._logs.send(successor, group, Topic.SESSIONS, writer.to_bytes())
+            self._transfer_leadership(group, successor)
+
+    def _transfer_leadership(self, group: Group, successor: ServerId) -> None:
+        group.raft.transfer(successor, self._logs.now)
+        group.schedule_processing()
 
     def _adopt_sessions(self, group: Group) -> bool:
         """Continue the previous leader's sessions, unless another leader came in between. Return whether it had any."""
@@ -227,7 +251,7 @@ class Handovers:
     def _is_drained(self, group: Group, now: Nanos) -> bool:
         """Return whether this leader has answered every request that it has received for ``group``."""
         host = self._stream_host_of(group)
-        is_sending = host is not None and any(each.sent.has_open_receipts() for each in host.consumers.values())
+        is_sending = host is not None and len(host.leadership.sending) > 0
         if is_sending or group.raft.state.applied < group.raft.last_index:  # The successor would repeat a delivery.
             return False
         if group.name == META:

@@ -102,7 +102,7 @@ class PullRecovery:
         self._roster = roster
         self.inboxes: dict[Subject, _Inbox] = {}
         self._by_stream: dict[tuple[str, bytes], dict[Subject, _Inbox]] = {}
-        self.orphans: list[_Orphan] = []
+        self.orphans: deque[_Orphan] = deque()
         self.retry_at: Nanos = 0
         """When to look for the orphans' leaders again. The interval grows, because a long wait has many turns."""
         self._orphaned_at: Nanos = 0
@@ -193,14 +193,14 @@ class PullRecovery:
         self.orphans.append(_Orphan(account, subject, request, now + ELECTION_WAIT))
         self.retry_at = self._orphaned_at = now
 
-    def resend_orphaned_pulls(self, now: Nanos, is_paused: Callable[[str, Subject], bool]) -> bool:
-        """Repeat the queued requests that have a leader, and end those that have waited too long.
-
-        Return whether any message was posted.
-        """
-        waiting, self.orphans = self.orphans, []
+    def resend_orphaned_pulls(self, is_paused: Callable[[str, Subject], bool]) -> Steps[None]:
+        """Repeat the queued requests that have a leader, and end those that have waited too long."""
+        now = self._broker.engine.now
         self.retry_at = now + max(MILLISECOND, (now - self._orphaned_at) // 4)
-        for orphan in waiting:
+        for _ in range(len(self.orphans)):
+            if not self.orphans:
+                return
+            orphan, now = self.orphans.popleft(), self._broker.engine.now
             account, reply = orphan.account, orphan.request.reply
             leaders = _servers_serving_pulls(account, orphan.subject)
             if is_paused(account.name, orphan.subject):
@@ -215,13 +215,13 @@ class PullRecovery:
                 self._send_leadership_change_status(orphan)
             else:
                 self.orphans.append(orphan)
-        return len(self.orphans) < len(waiting)
+            yield 1
 
     def tell_clients_to_pull_again(self) -> None:
         """Tell the clients of all queued requests to pull again, because this server is about to stop."""
         for orphan in self.orphans:
             self._send_leadership_change_status(orphan)
-        self.orphans = []
+        self.orphans.clear()
 
     def _send_leadership_change_status(self, orphan: _Orphan) -> None:
         self._broker.engine.router.post(orphan.account, orphan.request.reply, b"", len(_DEPOSED), _DEPOSED)

@@ -84,9 +84,9 @@ class Engine:
 
     __slots__ = (
         "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
-        "checks", "closed", "cluster_view", "crypto", "fast_batches_open", "gates", "hooks", "is_jetstream_ended",
-        "lines", "logs", "now", "options", "outputs", "postponed", "profile", "receipts", "rng", "router", "secrets",
-        "shutdown_hooks", "timers", "turn", "zones",
+        "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open", "gates", "hooks",
+        "is_jetstream_ended", "lines", "logs", "now", "options", "outputs", "postponed", "profile", "receipts", "rng",
+        "router", "secrets", "shutdown_hooks", "timers", "turn", "zones",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0913, PLR0915, PLR0917 - one argument and one statement per shared component
@@ -114,6 +114,8 @@ class Engine:
         self.secrets = Secrets(crypto, rng)
         self.now = now
         self.timers = Timers()
+        self.consumer_stops = JobQueue(self.timers, self.turn)
+        """Stops the consumers of the streams that this server no longer leads."""
         self.gates = ReadGates(self.timers, self.time)
         self.backlog = Backlog(self.timers, self._resume_backlog, self._log_loop_message_drop)
         self.is_jetstream_ended = False

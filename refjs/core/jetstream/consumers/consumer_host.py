@@ -35,6 +35,7 @@ from refjs.core.jetstream.consumers.consumer_info import follower_consumer_info
 from refjs.core.jetstream.consumers.delivery import Changes, Decision, DeliveryService
 from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder, ReplayPace
 from refjs.core.jetstream.consumers.inactivity import Inactivity
+from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.jetstream.consumers.pause import ConsumerPause
 from refjs.core.jetstream.consumers.pull_plan import as_headers_only
 from refjs.core.jetstream.consumers.pull_requests import REPEATED, PullRequests, pull_subject
@@ -129,6 +130,7 @@ class StreamGroup(ABC):
     advisories: Advisories
     pending_changes: PendingChanges
     gate: ReadGate
+    leadership: Leadership
 
     @abstractmethod
     def propose(self, entry: GroupEntry, answer: acks.Answer | None = None) -> None:
@@ -165,6 +167,7 @@ class ConsumerHost(Worker):
         self.group = group
         self.consumer = consumer
         self.name = consumer.name
+        self._leadership = group.leadership
         self._changes = Changes()
         self.service: DeliveryService = (
             PushDelivery(engine, account, group.name, consumer, self._max_message_size())
@@ -172,7 +175,9 @@ class ConsumerHost(Worker):
             else PullRequests(engine, account, group.name, consumer, self._changes)
         )
         self.service.repeats = OrderedDict()
-        self.sent = SentDeliveries(engine, consumer, self.service.repeats, self._propose, self._retry_deliveries)
+        self.sent = SentDeliveries(
+            engine, consumer, group.leadership, self.service.repeats, self._propose, self._retry_deliveries
+        )
         self._ack_prefix = outgoing_prefix(ACK, engine.options, account.name, group.name, self.name)
         self._numbers_at = len(v1_prefix(ACK, group.name, self.name))
         self._timer = Timer(self._delete_if_inactive_or_wake)
@@ -201,7 +206,7 @@ class ConsumerHost(Worker):
         """The last known ``max_ack_pending``, which is used to detect an update of the limit."""
         self._time_passes = False  # Whether an AdvanceTime entry is proposed but not committed yet.
         self._acked: list[Seq] = []  # The acks that arrived in this event loop turn and are not proposed yet.
-        self._end_status = b""  # The status that tells a pull request why this host has stopped serving.
+        self._end_reason = ""  # The status text that tells a pull request why this host has stopped serving.
         self._idle = Inactivity(consumer, engine.now)
         self._pause = ConsumerPause(consumer, group.advisories)
 
@@ -270,8 +275,11 @@ class ConsumerHost(Worker):
                 self.service.give_back(decision, index)
         self.sent.stop()
         self.service.close(reason)
-        self._end_status = headers.build(b"409 %b" % reason.encode(), [])
+        self._end_reason = reason
         self.engine.timers.set(self._timer, None)
+
+    def _is_serving(self) -> bool:
+        return len(self._subscriptions) > 0 and not self._leadership.end_reason
 
     def delete(self, answer: acks.Answer | None = None) -> None:
         """Propose the deletion of the consumer.
@@ -296,6 +304,8 @@ class ConsumerHost(Worker):
         return self._take_ack(message.subject, message.reply, message.payload())
 
     def _take_ack(self, subject: Subject, reply: Subject, payload: bytes) -> bool:
+        if self._leadership.end_reason:
+            return False
         index = parse_ack_numeric_tokens(subject[self._numbers_at :])
         if index is None:
             return has_all_ack_tokens(subject)
@@ -356,7 +366,7 @@ class ConsumerHost(Worker):
     def _propose_batched_acks(self) -> None:
         """Propose all acks that arrived in the current event loop turn as one log entry."""
         acked, self._acked = self._acked, []
-        if self._subscriptions:
+        if self._is_serving():
             self._propose(AcknowledgeEach(acked, self.group.timestamp()))
             self.wake()
 
@@ -387,6 +397,8 @@ class ConsumerHost(Worker):
             self.engine.router.post(self.account, reply, b"", 0, b"")
 
     def _receive_pull_request(self, message: Message) -> bool:
+        if self._leadership.end_reason:
+            return False
         if message.reply and message.header_size:
             self._check_headers_and_queue_pull(message)
         elif message.reply:
@@ -419,10 +431,11 @@ class ConsumerHost(Worker):
             self.engine.router.post(self.account, reply, b"", len(_PUSH_BASED), _PUSH_BASED)
 
     def _retry_pull_request(self, reply: Subject, body: bytes) -> None:
-        if self._subscriptions:
+        if self._is_serving():
             self._queue_or_reject_pull_request(reply, body)
         else:
-            self.engine.router.post(self.account, reply, b"", len(self._end_status), self._end_status)
+            status = headers.build(b"409 %b" % (self._end_reason or self._leadership.end_reason).encode(), [])
+            self.engine.router.post(self.account, reply, b"", len(status), status)
 
     def _is_held_by_removal(self) -> bool:
         """Return whether an unfinished removal may take a message that this consumer could deliver (STR-LIM-015)."""
@@ -436,6 +449,8 @@ class ConsumerHost(Worker):
 
     def _receive_flow_control_reply(self, message: Message) -> bool:
         service = self.service
+        if self._leadership.end_reason:
+            return False
         if isinstance(service, PushDelivery) and service.handle_flow_control_reply(message.subject):
             index = acks.parse_flow_control_ack(message.headers())
             if index is not None and self.consumer.config.ack_policy is AckPolicy.FLOW_CONTROL:
@@ -470,8 +485,8 @@ class ConsumerHost(Worker):
 
     def work(self) -> None:
         """Deliver the messages that clients are waiting for, and set the timer for the next deadline."""
-        if not self._subscriptions:
-            return  # This host no longer serves the consumer.
+        if not self._is_serving():
+            return
         if not self._changes.anything and self.service.has_no_waiting_requests() and not self._is_timer_due():
             # The next pull request may again advance the consumer past messages that do not match its filters.
             self._searches = True
@@ -479,7 +494,7 @@ class ConsumerHost(Worker):
         if self.group.gate.end and self._is_held_by_removal():
             if not self._awaits_gate:
                 self._awaits_gate = True
-                self.group.gate.defer_read(self._wake_after_gate)
+                self._leadership.wake_after_gate(self.engine, self.group.gate, self._wake_after_gate)
             return
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_interest(self.engine.now, heard=self.service.active())
@@ -589,7 +604,8 @@ class ConsumerHost(Worker):
         return None if self._time_passes else self.consumer.next_deadline()
 
     def _propose(self, entry: ConsumerEntry, answer: acks.Answer | None = None) -> None:
-        self.group.propose(ForConsumer(self.name, entry), answer)
+        if not self._leadership.end_reason:  # A receipt can arrive before this host has been stopped.
+            self.group.propose(ForConsumer(self.name, entry), answer)
 
     def applied(self, entry: ConsumerEntry, outcome: Applied) -> None:
         """Send the messages and advisories that result from an applied log entry, and schedule further deliveries."""
@@ -688,6 +704,8 @@ class ConsumerHost(Worker):
     # -- timers -------------------------------------------------------------------------------------------------
 
     def _delete_if_inactive_or_wake(self, now: Nanos) -> None:
+        if self._leadership.end_reason:
+            return
         self._changes.anything = True
         if self._update_and_check_inactivity(now):
             if self.engine.router.observer is not None:
@@ -702,7 +720,7 @@ class ConsumerHost(Worker):
         return self._idle.is_over(now)
 
     def _set_timer(self) -> None:
-        if not self._subscriptions:
+        if not self._is_serving():
             return
         deadlines = [self._idle.deadline()]
         # While deliveries are uncommitted, no delivery timer is needed, because the commit triggers the next search for

@@ -17,6 +17,7 @@ from refjs.core.consumer.consumer import Consumer, Delivery
 from refjs.core.consumer.entries import ConfirmSent, ConsumerEntry
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.receipts import Receipt
+from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StorageKind, StreamConfig
 from refjs.core.types.rules_level import RULES_11
 from refjs.core.types.units import Seq, Subject
@@ -44,12 +45,14 @@ class SentDeliveries:
         self,
         engine: Engine,
         consumer: Consumer,
+        leadership: Leadership,
         repeats: OrderedDict[Seq, None],
         propose: Callable[[ConsumerEntry], None],
         wake: Callable[[], None],
     ) -> None:
         self._engine = engine
         self._consumer = consumer
+        self._sending = leadership.sending
         self._repeats = repeats
         self._propose = propose
         self._wake = wake
@@ -66,15 +69,15 @@ class SentDeliveries:
         self._repeat_unconfirmed()
 
     def _repeat_unconfirmed(self) -> None:
-        self._batches.clear()
+        self._forget_receipts()
         self._repeats.clear()
         for delivery in self._consumer.unconfirmed.values():
             if delivery.consumer_seq > self._arrived:
                 self._repeats[delivery.seq] = None
 
-    def has_open_receipts(self) -> bool:
-        """Return whether any delivery is still on its way."""
-        return len(self._batches) > 0
+    def _forget_receipts(self) -> None:
+        self._batches.clear()
+        self._sending.discard(self._consumer.name)
 
     def record_sent(self, account: Account, deliveries: list[Delivery], targets: list[Subject]) -> None:
         """Await a receipt for deliveries that have just been queued for the subjects ``targets``."""
@@ -96,6 +99,7 @@ class SentDeliveries:
         waiting = self._find_first_repeat()
         last = self._consumer.delivered.consumer_seq if waiting is None else waiting.consumer_seq - 1
         self._batches.append((receipt, last))
+        self._sending.add(self._consumer.name)
         self._engine.receipts.add(receipt)
 
     def _find_first_repeat(self) -> Delivery | None:
@@ -115,6 +119,8 @@ class SentDeliveries:
                 self._wake()
             else:
                 self._arrived = max(self._arrived, last)
+        if not batches:
+            self._forget_receipts()
         if self._arrived and not self._is_confirming:
             arrived, self._arrived, self._is_confirming = self._arrived, 0, True
             self._propose(ConfirmSent(arrived))
@@ -126,5 +132,5 @@ class SentDeliveries:
 
     def stop(self) -> None:
         """Ignore the open receipts, because this server no longer serves the consumer."""
-        self._batches.clear()
+        self._forget_receipts()
         self._arrived = 0

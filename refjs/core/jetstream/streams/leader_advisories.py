@@ -7,6 +7,7 @@ could become its leader.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, final
 
 from refjs.core.account.account import Account
@@ -77,7 +78,7 @@ class LeaderAdvisories:
         self._replica = replica
         self._group = group
 
-    def publish_leader_elected(self) -> None:
+    def publish_leader_elected(self, still_leads: Callable[[], bool]) -> Steps[None]:
         """Announce that this server is now the leader of the stream and of all its consumers.
 
         The server logs a single line for the stream and its consumers, because they always have the same leader.
@@ -85,8 +86,11 @@ class LeaderAdvisories:
         if self._replica.stream.config.num_replicas > 1:
             self._engine.log(Level.INFO, f"JetStream cluster new stream leader for {self._stream_label()}")
         self._publish_advisory("STREAM", "leader_elected", "", self._engine.options.server_name)
-        for consumer in self._replica.consumers.values():
+        for consumer in walk_values(self._replica.consumers):
+            if not still_leads():
+                return
             self.publish_consumer_leader(consumer)
+            yield 1
 
     def publish_consumer_leader(self, consumer: Consumer) -> None:
         """Publish the advisory that this server is now the leader of a consumer (EVT-ADV-014)."""

@@ -22,6 +22,7 @@ from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
+from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.jetstream.streams import atomic_batches
 from refjs.core.jetstream.streams.admission import (
     check_file_message_size,
@@ -38,6 +39,7 @@ from refjs.core.jetstream.streams.batch_entries import (
     propose_fast_message,
 )
 from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
+from refjs.core.jetstream.streams.consumer_stops import stop_consumers, stop_deleted_consumers
 from refjs.core.jetstream.streams.counter_totals import check_total_readable, remove_total_if_lost
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
@@ -111,7 +113,8 @@ class StreamHost(ServedStream):
         "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten", "_held",
         "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_updates", "_was_open",
         "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches", "gate",
-        "leading", "log", "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring", "scheduler",
+        "leadership", "leading", "log", "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring",
+        "scheduler",
     )  # fmt: skip
 
     def __init__(
@@ -125,6 +128,7 @@ class StreamHost(ServedStream):
         self.advisories = Advisories(engine, account, config.name)
         self.consumers = {}
         self.leading = False
+        self.leadership = Leadership()
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
         self.gate = ReadGate(engine.gates, account.name)
@@ -257,7 +261,7 @@ class StreamHost(ServedStream):
             resume_removal(self, last, lambda name: self.consumers[name].delete(), self._updates.add)
         self._propose_config_if_stale()
         self._sources.follow(self.replica.stream.config)
-        self.leader_advisory_publisher().publish_leader_elected()
+        self.engine.start_job(self.leader_advisory_publisher().publish_leader_elected(lambda: self.leading))
 
     def _propose_config_if_stale(self) -> None:
         """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
@@ -277,9 +281,9 @@ class StreamHost(ServedStream):
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = []
-        for host in self.consumers.values():
-            host.stop_serving("Leadership Change")
-        self.consumers = {}
+        hosts = self._silence_consumers("Leadership Change")
+        if hosts:
+            self.engine.consumer_stops.run(stop_consumers(hosts, "Leadership Change"))
         self._buffer.forget()
         self._held.forget()
         self.pause.forget_deferred()
@@ -294,14 +298,18 @@ class StreamHost(ServedStream):
 
     def delete(self) -> None:
         """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
-        for name in self.replica.consumers if self.leading and self.restoring is None else ():
-            if name in self.consumers:  # A new leader may not have started all of them yet.
-                self.consumers.pop(name).stop_serving("Consumer Deleted")
-            self.advisories.consumer_action(name, "delete")
+        if self.leading and self.restoring is None and self.replica.consumers:
+            self.engine.consumer_stops.run(stop_deleted_consumers(self, self._silence_consumers("Consumer Deleted")))
         if self.leading:
             self.advisories.stream_action("delete")
         self._sources.stop(for_good=True)
         self.remove_local_replica()
+
+    def _silence_consumers(self, reason: str) -> dict[str, ConsumerHost]:
+        """Make all consumers ignore their clients and timers, and return their hosts, which must be stopped."""
+        hosts, self.consumers = self.consumers, {}
+        self.leadership.end_reason, self.leadership = reason, Leadership()
+        return hosts
 
     def remove_local_replica(self) -> None:
         """Stop serving the stream and remove the local replica, for example after the stream has moved."""
