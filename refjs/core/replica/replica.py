@@ -14,6 +14,7 @@ from typing import Final, assert_never, final
 from refjs.core.consumer.consumer import Applied, Consumer, Delivery
 from refjs.core.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Reconfigure, Reset, Terminate
 from refjs.core.consumer.snapshot import read_consumer, write_consumer_in_steps
+from refjs.core.consumer.tally import ConsumerTally
 from refjs.core.replica import consumer_changes, retention
 from refjs.core.replica.entries import (
     Adopt,
@@ -117,6 +118,7 @@ class Replica:
         self.positions = Positions()
         """The position up to which each mirrored or sourced stream has been copied."""
         self.consumers: dict[str, Consumer] = {}
+        self.tally = ConsumerTally()
         self._interest: Interest[Consumer] = Interest()
         # Consumers with unacknowledged deliveries that no longer match their filters.
         self.strayed: dict[str, Consumer] = {}
@@ -587,12 +589,14 @@ class Replica:
         return entry
 
     def index_consumer(self, consumer: Consumer) -> None:
-        """Let ``consumers_for_subject`` find the consumer by its current filters."""
+        """Let ``consumers_for_subject`` find the consumer by its current filters, and count it in ``tally``."""
+        self.tally.count_consumer(consumer.config, 1)
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.insert(pattern, consumer)
 
     def unindex_consumer(self, consumer: Consumer) -> None:
         """Undo ``index_consumer``."""
+        self.tally.count_consumer(consumer.config, -1)
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.remove(pattern, consumer)
 
@@ -757,6 +761,7 @@ class Replica:
     def check_invariants(self) -> None:
         """Assert the invariants of the stream and its consumers, and their consistency. The replica does not change."""
         self.stream.check_invariants()
+        self.tally.check_invariants([each.config for each in self.consumers.values()])
         for consumer in self.consumers.values():
             consumer.check_invariants()
             self._assert_consumer_invariants(consumer)

@@ -379,6 +379,8 @@ class ConsumerApi:
 
 def _listed_consumer_names(stream: StreamHost) -> list[str]:
     """Return the sorted consumer names for list responses, excluding direct consumers (CON-API-016)."""
+    if stream.replica.tally.listed == len(stream.replica.consumers):
+        return sorted(stream.consumers)
     return sorted(name for name, host in stream.consumers.items() if not host.consumer.config.direct)
 
 

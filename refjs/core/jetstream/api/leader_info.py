@@ -103,6 +103,8 @@ def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
     if about.startswith(_BEYOND):
         most, longest = map(int, about.split()[1:])
         limits = ConsumerLimits(inactive_threshold=longest, max_ack_pending=most)
+        if not any(exceeds_consumer_limits(config, limits) for config, _ in host.replica.tally.list_kinds()):
+            return b""
         consumers = host.replica.consumers.items()
         return ", ".join(
             [name for name, consumer in consumers if exceeds_consumer_limits(consumer.config, limits)]
@@ -111,11 +113,14 @@ def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
         return b""
     writer = Writer()
     writer.u64(host.replica.stream.store.bytes)
-    alone = host.engine.cluster_view.is_standalone
-    stream = host.replica.stream.config
-    configs = [each.config for each in host.replica.consumers.values() if alone or not each.config.direct]
-    writer.u64(len(configs))
-    writer.u64s([count for count in [replica_count(each, stream) for each in configs] if count < stream.num_replicas])
+    alone, stream = host.engine.cluster_view.is_standalone, host.replica.stream.config
+    writer.u64(len(host.replica.consumers) if alone else host.replica.tally.listed)
+    small: list[int] = []
+    # Only the limits of a tier depend on a consumer's replica count.
+    for config, count in host.replica.tally.list_kinds() if host.account.config.jetstream_tiers else ():
+        if (alone or not config.direct) and replica_count(config, stream) < stream.num_replicas:
+            small += [replica_count(config, stream)] * count
+    writer.u64s(small)
     return writer.to_bytes()
 
 

@@ -18,7 +18,7 @@ from refjs.core.types.records import StreamInfo
 def build_stream_info(engine: Engine, replica: Replica, assignment: AssignStream, *, is_leader: bool) -> StreamInfo:
     """Return a stream's configuration and state, without the status of its sources (STR-INF-001)."""
     state, config = replica.stream.state(), replica.stream.config
-    state.consumer_count = sum(not consumer.config.direct for consumer in replica.consumers.values())
+    state.consumer_count = replica.tally.listed
     if not is_leader and engine.cluster_view.leaderless(assignment):
         # The replica gets an updated configuration only through a leader, so the metadata may have a newer one.
         config = decode_stream_config(assignment.config)
