@@ -9,8 +9,7 @@ from typing import Any, Final
 
 from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
 from refjs.conform.matching import Json, format_for_report
-from refjs.core.types.saved_text import as_utf8
-from refjs.support.input_files import FileTooLargeError, read_input_file
+from refjs.support.input_files import FileTooLargeError, read_text_file
 
 _MAX_DIGITS: Final = 400
 """The limit on the digits in a number, which still lets a vector send a number that overflows a 64-bit float."""
@@ -23,7 +22,7 @@ class JsonFileError(ValueError):
 def read_file_as_utf8(path: Path) -> bytes:
     """Read a text file and return its content converted to UTF-8."""
     try:
-        return as_utf8(read_input_file(path, MAX_FILE_BYTES))
+        return read_text_file(path, MAX_FILE_BYTES).encode()
     except FileTooLargeError as error:
         raise JsonFileError(error.strerror) from error
     except OSError as error:

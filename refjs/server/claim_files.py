@@ -16,11 +16,10 @@ from typing import Final, final
 from refjs.core.account.claims.jwt import issued_at
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED
-from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import SECOND
 from refjs.server.machine.syncs import sync_descriptor
 from refjs.server.options import ResolverConfig, ResolverKind
-from refjs.support.input_files import read_input_file
+from refjs.support.input_files import read_text_file
 
 FULL: Final = "jwt store is full"
 _SUFFIX: Final = ".jwt"
@@ -36,7 +35,7 @@ def read_jwt_file(path: Path) -> str:
 
     Raise ``OSError`` if the file cannot be read.
     """
-    text = as_utf8(read_input_file(path)).decode()
+    text = read_text_file(path, errors="replace")
     decorated = _DECORATED.search(text)
     return decorated[1] if decorated else text.strip()
 

@@ -39,6 +39,21 @@ def read_input_file(path: str | os.PathLike[str], limit: int = DOCUMENT_MAX) -> 
     raise FileTooLargeError(errno.EFBIG, f"the file is larger than the limit of {limit >> 20} MiB", os.fspath(path))
 
 
+def read_text_file(path: str | os.PathLike[str], limit: int = DOCUMENT_MAX, *, errors: str = "strict") -> str:
+    """Return the text of a file in UTF-8, UTF-16 or UTF-32. Raise ``OSError`` as above, and for any other encoding.
+
+    Pass ``errors="replace"`` if only ASCII is taken from the text, so that a comment may have any encoding.
+    """
+    import json  # noqa: PLC0415 - a server opens its ports before it loads this library
+
+    data = read_input_file(path, limit)
+    try:
+        return data.decode(json.detect_encoding(data), errors)
+    except UnicodeDecodeError as error:
+        problem = f"the file is not valid {error.encoding.upper()} at byte {error.start:,}; save it as UTF-8"
+        raise OSError(errno.EILSEQ, problem, os.fspath(path)) from None
+
+
 def check_input_file(path: str) -> None:
     """Raise ``OSError`` for a file that is too large for a library to read without a limit. A pipe stays unread."""
     if not stat.S_ISFIFO(os.stat(path).st_mode):  # noqa: PTH116 - ``Path`` would alter the name in errors

@@ -18,8 +18,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from refjs import __version__
-from refjs.core.types.saved_text import as_utf8
-from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_input_file
+from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_text_file
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.headline import describe_failure, describe_result
@@ -81,13 +80,13 @@ def _record_result(result: CheckResult, history: History) -> RecordedResult:
 
 def read_plan_or_history(path: Path) -> Kept:
     """Read a plan or a history. Raise ``BadPlanError`` or ``BadHistoryError`` if the file is neither."""
-    data = read_input_file(path, RECORDS_MAX)
-    if _HISTORY_BEGINS.match(as_utf8(data)):
+    data = read_text_file(path, RECORDS_MAX).encode()
+    if _HISTORY_BEGINS.match(data):
         history = parse_history(data, path)
         return Kept(plan_of(history), history.fingerprint(), history)
     if len(data) > DOCUMENT_MAX:
         raise BadPlanError(f"{path} is not a history, and is larger than the {DOCUMENT_MAX >> 20} MiB of a plan")
-    plan = parse_plan_file(data, path)
+    plan = parse_plan_file(data.decode(), path)
     return Kept(plan, plan.came_to.history if plan.came_to else "")
 
 

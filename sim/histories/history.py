@@ -17,9 +17,8 @@ from typing import Final, TypeVar, final
 import msgspec
 
 from refjs import __version__
-from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import Nanos, Seq
-from refjs.support.input_files import RECORDS_MAX, read_input_file
+from refjs.support.input_files import RECORDS_MAX, read_text_file
 from sim.bad_input import BadInputError
 from sim.histories.reader import BadRecordError, decode_record
 from sim.histories.records import (
@@ -152,16 +151,16 @@ def load(path: Path, *, require_end: bool = False) -> History:
 
     If ``require_end`` is true, a history that lacks its final record is also an error.
     """
-    return parse_history(read_input_file(path, RECORDS_MAX), path, require_end=require_end)
+    return parse_history(read_text_file(path, RECORDS_MAX).encode(), path, require_end=require_end)
 
 
 def parse_history(data: bytes, path: Path, *, require_end: bool = False) -> History:
-    """Do the same as ``load`` with the content of the file ``path``."""
+    """Do the same as ``load`` with the content of the file ``path`` in UTF-8."""
     records: list[Record] = []
     begun: dict[int, Invoked | Reading | Requested] = {}
     ended: set[int] = set()
     version: object = None
-    for number, line in enumerate(as_utf8(data).splitlines(), start=1):
+    for number, line in enumerate(data.splitlines(), start=1):
         if not line.strip():
             continue  # text editors often add blank lines
         try:

@@ -12,8 +12,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.core.types.saved_text import as_utf8
-from refjs.support.input_files import read_input_file
+from refjs.support.input_files import read_text_file
 from sim.bad_input import BadInputError
 from sim.faults import (
     LEADER,
@@ -189,16 +188,16 @@ class BadPlanError(BadInputError):
 def load_plan(path: Path) -> Plan:
     """Read a plan from a YAML file, or raise ``BadPlanError`` if the file is unreadable or invalid."""
     try:
-        data = read_input_file(path)
+        text = read_text_file(path)
     except OSError as error:
         raise BadPlanError(f"cannot read the plan {path}: {error.strerror}") from error
-    return parse_plan_file(data, path)
+    return parse_plan_file(text, path)
 
 
-def parse_plan_file(data: bytes, path: Path) -> Plan:
+def parse_plan_file(text: str, path: Path) -> Plan:
     """Do the same as ``load_plan`` with the content of the file ``path``."""
     try:
-        plan = parse_plan(as_utf8(data).decode())
+        plan = parse_plan(text)
     except BadPlanError as error:
         raise BadPlanError(f"{path} is not a valid plan: {error}") from error
     return with_trace_files(plan, path.parent)

@@ -11,8 +11,7 @@ import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
-from refjs.core.types.saved_text import as_utf8
-from refjs.support.input_files import FileTooLargeError, read_input_file
+from refjs.support.input_files import FileTooLargeError, read_text_file
 from sim.plans.plan import BadPlanError
 from sim.plans.yaml_file import BadYamlError, dump_yaml, parse_yaml
 from sim.world.world import World
@@ -96,12 +95,12 @@ class Moment(NamedTuple):
 def load_program_plan(path: Path) -> ProgramPlan:
     """Read a plan, or raise ``BadPlanError``."""
     try:
-        data = read_input_file(path, _FILE_MAX)
+        text = read_text_file(path, _FILE_MAX)
     except FileTooLargeError:
         raise BadPlanError(f"{path} is larger than 1 MiB, so it is not a plan for --exec") from None
     try:
-        return parse_yaml(as_utf8(data).decode(), ProgramPlan, choices={"fault": list(FaultKind)})
-    except (BadYamlError, UnicodeError) as error:
+        return parse_yaml(text, ProgramPlan, choices={"fault": list(FaultKind)})
+    except BadYamlError as error:
         raise BadPlanError(f"{path} is not a valid plan for --exec: {error}") from error
 
 

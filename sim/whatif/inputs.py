@@ -8,9 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
-from refjs.support.input_files import FileTooLargeError, read_input_file
+from refjs.support.input_files import FileTooLargeError, read_text_file
 from refjs.support.terminal import escape_control_chars
 from sim.whatif.failures import consumer_config
 from sim.whatif.info_json import ConsumerFile, StreamFile, parse_stream_or_consumer_info
@@ -68,14 +67,13 @@ def read_stream_settings(paths: Iterable[Path], servers: int | None = None) -> l
 
 def _read_input_file(path: Path) -> ServerFile | StreamFile | ConsumerFile:
     try:
-        data = read_input_file(path, FILE_BYTES_MAX)
+        text = read_text_file(path, FILE_BYTES_MAX, errors="replace")
     except FileTooLargeError:
         raise BadSettingsError(
             f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB, which is too large for a configuration"
         ) from None
     except OSError as error:
         raise BadSettingsError(f"cannot read {path}: {error.strerror}") from None
-    text = as_utf8(data).decode(errors="replace")
     return parse_stream_or_consumer_info(text, str(path)) or parse_server_settings(text, str(path))
 
 

@@ -14,7 +14,7 @@ from refjs.conform import catalogue, corpus
 from refjs.conform.limits import MAX_FILE_BYTES
 from refjs.conform.matching import PatternError
 from refjs.conform.vector import SCHEMA, STEPS, Message, Vector, VectorError, load, parse_vector
-from tests.core.types.saved_files import ways_to_save
+from tests.support.saved_files import ways_to_save
 
 PATHS = sorted(corpus.VECTORS.rglob("*.json"))
 GOOD: dict[str, Any] = {

@@ -16,7 +16,7 @@ from refjs.server.options import LeafConfig, LeafRemote, ServerOptions
 from refjs.server.settings.urls import Url
 from refjs.testing.cluster import free_ports
 from refjs.testing.identities import credentials, user_key
-from tests.core.types.saved_files import ways_to_save
+from tests.support.saved_files import ways_to_save
 from tests.support.serving import Serving
 
 TWO = ("nats-leaf://u:p@one:7000", "nats-leaf://two")

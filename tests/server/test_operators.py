@@ -23,7 +23,7 @@ from refjs.server.operators import open_claim_store, with_trusted_operators
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import account_key, account_token, operator_key, operator_token, user_key, user_token
-from tests.core.types.saved_files import ways_to_save
+from tests.support.saved_files import ways_to_save
 
 OPERATOR = operator_key()
 SYSTEM = account_key()

@@ -27,7 +27,7 @@ from sim.plans.plan import BadPlanError, Plan, check, load_plan, parse_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
-from tests.core.types.saved_files import ways_to_save
+from tests.support.saved_files import ways_to_save
 from tools.plan_page import PAGE, update_generated_block
 from tools.tidy import ROOT
 

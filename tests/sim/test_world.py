@@ -24,7 +24,7 @@ from sim.world.server import Machine, ProcessState, Server
 from sim.world.setup import Weather
 from sim.world.topology import Shape, build, endpoints, generate_spread, paths_from
 from sim.world.world import EPOCH_NS, StuckError, World
-from tests.core.types.saved_files import ways_to_save
+from tests.support.saved_files import ways_to_save
 
 
 class TestWorld:

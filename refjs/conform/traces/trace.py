@@ -26,8 +26,7 @@ import msgspec
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.setup import Setup
-from refjs.core.types.saved_text import as_utf8
-from refjs.support.input_files import read_input_file
+from refjs.support.input_files import read_text_file
 
 MARK: Final = "%"
 """The placeholder for a trace's unique name prefix."""
@@ -332,6 +331,6 @@ def decode(data: bytes | str, name: str = "the trace") -> Trace:
 def read(path: Path) -> Trace:
     """Read a trace from a file. Raise ``TraceError`` if the file is unreadable or invalid."""
     try:
-        return decode(as_utf8(read_input_file(path)), str(path))
+        return decode(read_text_file(path), str(path))
     except OSError as error:
         raise TraceError(f"{path} cannot be read: {error.strerror}.") from error

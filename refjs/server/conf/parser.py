@@ -12,7 +12,6 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple, final
 
-from refjs.core.types.saved_text import detect_encoding
 from refjs.server.conf.lexer import tokenize
 from refjs.server.conf.tokens import Kind, Token
 from refjs.server.conf.values import ConfigError, Content, Date, Location, Value
@@ -101,6 +100,8 @@ def encoding_hint(data: bytes, path: str) -> str:
     Return an empty string if the file's encoding looks normal. Without the hint, the user would see a syntax error that
     does not mention the file's encoding.
     """
+    from json import detect_encoding  # noqa: PLC0415 - a server opens its ports before it loads this library
+
     encoding = detect_encoding(data)
     if encoding == "utf-8-sig":
         return f"\n{path} starts with a byte-order mark, which corrupts the first key: save it as UTF-8 without one"

@@ -20,7 +20,6 @@ from refjs.core.account.config import GLOBAL
 from refjs.core.engine.cluster_state import RemoteView
 from refjs.core.engine.leaf_options import LeafRemoteOptions
 from refjs.core.types.log_line import Level
-from refjs.core.types.saved_text import as_utf8
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire.leaf_info import LeafInfo
 from refjs.server.event_loop import EventLoop
@@ -34,7 +33,7 @@ from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
-from refjs.support.input_files import read_input_file
+from refjs.support.input_files import read_text_file
 
 _WEB: Final = {"ws": 80, "wss": 443}
 """The WebSocket URL schemes and their default ports."""
@@ -89,7 +88,7 @@ class Credentials:
 
 def _read_credentials_file(name: str) -> tuple[str, str]:
     try:
-        text = as_utf8(read_input_file(Path(name).expanduser())).decode()
+        text = read_text_file(Path(name).expanduser(), errors="replace")
     except OSError as error:
         raise CredentialsError(f"open {name}: {os.strerror(error.errno or 0).lower()}") from error
     jwt, seed = _JWT.search(text), _SEED.search(text)
