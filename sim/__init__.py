@@ -23,7 +23,7 @@ Every run is checked for violations and can be replayed from its seed.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from refjs.testing.durations import milliseconds
+    from refjs.support.durations import milliseconds
     from sim import actions, analysis, app, faults, gallery, histories, pictures
     from sim.app.timeline import timeline
     from sim.app_search import first_failure
@@ -49,7 +49,7 @@ else:
         "sim",
         {
             __name__: ("actions", "analysis", "app", "faults", "gallery", "histories", "pictures"),
-            "refjs.testing.durations": ("milliseconds",),
+            "refjs.support.durations": ("milliseconds",),
             "sim.app.timeline": ("timeline",),
             "sim.app_search": ("first_failure",),
             "sim.checkers.catalogue": ("check_history",),

@@ -19,7 +19,7 @@ from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
-from refjs.testing.durations import Duration, nanoseconds
+from refjs.support.durations import Duration, nanoseconds
 from refjs.testing.virtual import VirtualServer
 from sim.leafnodes.link import PORT, LeafLink
 

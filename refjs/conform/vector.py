@@ -26,13 +26,13 @@ from refjs.conform import json_file, limits
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.matching import ABSENT, Json, PatternError, format_for_report, validate_pattern_syntax
 from refjs.core.lazy_dataclass import dataclass
-from refjs.core.types.units import HOUR, MILLISECOND, MINUTE, SECOND, Nanos
+from refjs.core.types.units import HOUR, Nanos
+from refjs.support.durations import parse_duration_with_days
 from refjs.support.frames import encode_utf8_lossless
 
 SCHEMA_PATH: Final = Path(__file__).parent / "vector.schema.json"
 SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text(encoding="utf-8"))
 _SHOWN: Final = 200
-_UNITS: Final = {"ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR}
 _INTEGERS: Final = jsonschema.Draft202012Validator.TYPE_CHECKER.redefine("integer", lambda _, value: type(value) is int)
 """A strict integer check. JSON Schema accepts ``2.0`` and ``1e10`` as integers, but Python parses them as floats."""
 _VALIDATOR: Final = jsonschema.validators.extend(jsonschema.Draft202012Validator, type_checker=_INTEGERS)(SCHEMA)  # type: ignore[no-untyped-call]
@@ -385,10 +385,11 @@ def _flatten_steps(steps: list[Step]) -> Iterator[Single]:
 
 
 def parse_duration(text: str) -> Nanos:
-    """Convert a duration such as ``300ms`` to nanoseconds."""
-    text = text.rstrip()  # The `$` in the schema's pattern allows a trailing newline.
-    digits = text.rstrip("msh")
-    return int(digits) * _UNITS[text[len(digits) :]]
+    """Convert a duration that the schema has accepted to nanoseconds. Raise ``PatternError`` if it overflows."""
+    duration = parse_duration_with_days(text.rstrip())  # The `$` in the schema's pattern allows a trailing newline.
+    if duration is None:
+        raise PatternError(f"the duration {text.rstrip()} is more than {limits.MAX_HOURS} hours")
+    return duration
 
 
 def load(path: Path, *, trusted: bool = False) -> Vector:

@@ -13,7 +13,6 @@ from typing import Final
 
 from refjs.conform.access import TargetError
 from refjs.conform.flags import add_login_and_tls_flags
-from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.live import check_formats
 from refjs.explain.live.examination import UNKNOWN, Report, answer_or_list_problems, listen_and_collect_facts
@@ -26,6 +25,7 @@ from refjs.explain.rules.causes import Symptom
 from refjs.explain.rules.phrases import describe_duration
 from refjs.explain.rules.record import Decision
 from refjs.support import vocabulary
+from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import add_command
 from refjs.support.lazy_names import missing_extra_message
 from refjs.support.terminal import Progress, escape_control_chars
@@ -137,7 +137,7 @@ def _parse_port(word: str) -> int:
 
 
 def _parse_duration(word: str) -> Nanos:
-    duration = parse_duration(word)
+    duration = parse_duration_with_days(word)
     if duration is None or not 0 < duration <= _DURATION_MAX:
         raise argparse.ArgumentTypeError("must be a duration of at most 1h, such as 30s")
     return duration

@@ -12,8 +12,8 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias, final
 
-from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import Nanos
+from refjs.support.durations import parse_duration_with_days
 
 Json: TypeAlias = object
 
@@ -59,7 +59,7 @@ def _is_non_negative_int(value: Json) -> bool:
 
 
 def _is_duration(value: Json) -> bool:
-    return _is_non_negative_int(parse_duration(value) if isinstance(value, str) else value)
+    return _is_non_negative_int(parse_duration_with_days(value) if isinstance(value, str) else value)
 
 
 def _is_valid_header_map(value: Json) -> bool:
@@ -132,7 +132,7 @@ class Question:
     def duration_field(self, name: str) -> Nanos:
         """Return the value of a duration field in nanoseconds, or 0 if the field is missing."""
         value = self._members.get(name, 0)
-        return value if isinstance(value, int) else parse_duration(str(value)) or 0
+        return value if isinstance(value, int) else parse_duration_with_days(str(value)) or 0
 
     def headers(self) -> dict[str, list[str]]:
         """Return the headers to publish, as a mapping from each header name to its values."""

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from refjs.core.types.units import SECOND
     from refjs.server.options import ServerOptions
+    from refjs.support.durations import nanoseconds
     from refjs.testing import identities
     from refjs.testing.cluster import ClusterProcesses
-    from refjs.testing.durations import nanoseconds
     from refjs.testing.inprocess import InProcessServer
     from refjs.testing.peer import RealServer, RefjsServer
     from refjs.testing.virtual import VirtualClient, VirtualServer
@@ -26,7 +26,7 @@ else:
             __name__: ("identities",),
             "refjs.server.options": ("ServerOptions",),
             "refjs.testing.cluster": ("ClusterProcesses",),
-            "refjs.testing.durations": ("nanoseconds",),
+            "refjs.support.durations": ("nanoseconds",),
             "refjs.testing.inprocess": ("InProcessServer",),
             "refjs.testing.peer": ("RealServer", "RefjsServer"),
             "refjs.testing.virtual": ("VirtualClient", "VirtualServer"),

@@ -18,7 +18,7 @@ from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
-from refjs.testing.durations import Duration, nanoseconds
+from refjs.support.durations import Duration, nanoseconds
 
 _SECONDS: Final = 60.0
 _ROUNDS: Final = 5

@@ -25,8 +25,8 @@ import refjs
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.server.commands.drop_in import is_refjs_drop_in_script
+from refjs.support.durations import Duration, nanoseconds
 from refjs.support.processes import supervisor
-from refjs.testing.durations import Duration, nanoseconds
 
 _READY: Final = "Server is ready"
 _CLIENT_PORT: Final = re.compile(r"Listening for client connections on \S*:(\d+)")

@@ -19,7 +19,7 @@ from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import ConnId, Nanos
 from refjs.support.driver import EPOCH, Driver
-from refjs.testing.durations import Duration, nanoseconds
+from refjs.support.durations import Duration, nanoseconds
 
 __all__ = ["EPOCH", "VirtualClient", "VirtualServer"]
 

@@ -21,7 +21,7 @@ from typing import Final, final
 
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
-from refjs.testing.durations import Duration, nanoseconds
+from refjs.support.durations import Duration, nanoseconds
 from sim.world.disk import DiskBehaviour, SimDisk
 from sim.world.releases import Release
 from sim.world.settings import ServerSettings, Settings

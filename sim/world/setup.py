@@ -9,7 +9,7 @@ import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import MICROSECOND, MILLISECOND, Nanos
-from refjs.testing.durations import nanoseconds
+from refjs.support.durations import nanoseconds
 from sim.limits import YEAR_MS, Millis, Number, SyncInterval
 from sim.world.releases import Release
 from sim.world.topology import Shape

@@ -6,11 +6,13 @@ from datetime import timedelta
 
 import pytest
 
+from refjs.oracle.command import Oracle
+from refjs.support.durations import Duration
 from refjs.testing import SECOND, InProcessServer, RefjsServer, VirtualServer, nanoseconds
-from refjs.testing.durations import Duration
 from sim import SAFE, Workbench, milliseconds, seconds
+from tests.support.manual import is_accepted
 
-FORMS = pytest.mark.parametrize("duration", ["1m30s", timedelta(seconds=90)])
+FORMS = pytest.mark.parametrize("duration", ["1m30s", "0d90s", timedelta(seconds=90)])
 
 
 @FORMS
@@ -64,6 +66,14 @@ def test_a_timeout_may_be_a_string() -> None:
     server.close()
 
 
+def test_days_mean_the_same_in_the_python_api_and_the_commands() -> None:
+    """The API, the oracle and ``explain`` accept days, as the control API and ``--budget`` do."""
+    assert nanoseconds("1d12h") == 36 * 3600 * SECOND
+    days, hours = (Oracle().respond_to_line(b'{"op":"wait","time":"%b"}' % each) for each in (b"1d12h", b"36h"))
+    assert days == hours
+    assert is_accepted("refjs explain --timeout 0d30s")
+
+
 def test_conversions_are_exact() -> None:
     """No precision is lost to floating point, and a plan refuses a fraction of a millisecond."""
     assert nanoseconds(timedelta(days=50_000, microseconds=1)) == 50_000 * 86_400 * SECOND + 1000
@@ -71,7 +81,7 @@ def test_conversions_are_exact() -> None:
         milliseconds("1500us")
 
 
-@pytest.mark.parametrize("text", ["", "30", "1d", "30 s"])
+@pytest.mark.parametrize("text", ["", "30", "1w", "30 s"])
 def test_invalid_duration_string_is_rejected(text: str) -> None:
     """The error shows the expected form."""
     with pytest.raises(ValueError, match='such as "30s"'):

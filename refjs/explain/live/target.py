@@ -15,13 +15,13 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 from refjs.conform import json_file
 from refjs.conform.access import Access, TargetError, access_of, parse_seed_or_creds, url_with_login_and_options
 from refjs.conform.redaction import JWT, SEED, redact_url
-from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.live import secret_stores
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import API, Reader, Settings, is_single_literal_token
 from refjs.explain.live.transport import ClientLink, Route
 from refjs.explain.rules.phrases import backtick, printable
+from refjs.support.durations import parse_duration_with_days
 
 _Values: TypeAlias = dict[str, str]
 """Connection settings, by their names in a context."""
@@ -157,7 +157,7 @@ def _build_settings(values: _Values, args: argparse.Namespace) -> Settings:
     for prefix in (api, events, inbox):
         if not all(map(is_single_literal_token, prefix.split("."))):
             raise TargetError(f"{backtick(prefix)} is not a valid prefix. Use a subject without wildcards or spaces.")
-    timeout = args.timeout or parse_duration(os.environ.get("NATS_TIMEOUT") or "5s")
+    timeout = args.timeout or parse_duration_with_days(os.environ.get("NATS_TIMEOUT") or "5s")
     if timeout is None or not 0 < timeout <= 3600 * SECOND:
         raise TargetError("NATS_TIMEOUT must be a duration of at most 1h, such as 30s.")
     return Settings(api, events, inbox, args.rate, timeout)
