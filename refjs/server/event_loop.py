@@ -208,6 +208,11 @@ class EventLoop:
         """Whether this server has ever been a member of a JetStream cluster."""
         return self.cluster is not None and self.cluster.has_ever_joined_cluster
 
+    def set_configured_peers(self, count: int) -> None:
+        """Tell this server's ``Node`` how many other servers the configured routes may lead to."""
+        assert self.cluster is not None, "only a clustered server has routes"
+        self.cluster.broker.engine.cluster_view.configured_peers = count
+
     def handle_cluster_event(self, event: NodeEvent) -> None:
         """Pass a cluster event to this server's ``Node`` and execute the effects that the ``Node`` returns."""
         assert self.cluster is not None, "only a clustered server receives cluster events"

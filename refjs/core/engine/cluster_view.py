@@ -35,6 +35,8 @@ class ClusterView(ABC):
     """Whether the server runs without a cluster."""
     rules: RulesLevel = REQUIRED_RULES
     """The rules level in force, which is the highest level of an entry that a leader may propose. It never falls."""
+    configured_peers: int = 0
+    """The number of other servers that the configured routes may lead to. The embedder keeps it up to date."""
 
     @abstractmethod
     def groups(self) -> list[GroupView]:

@@ -475,8 +475,10 @@ class Routes:
             return
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
         bootstrapped = self._node.was_cluster_member
+        positions = [remote.theirs for remote in self._remotes.values() if remote.configured]
+        peers = {each.name for each in positions if each is not None} - {self._hello.name}
+        self._node.set_configured_peers(len(peers) + positions.count(None))
         if self._hello.jetstream and not bootstrapped and not self._agreed:
-            positions = [remote.theirs for remote in self._remotes.values() if remote.configured]
             waited = self._bootstrap.waits_for_peers
             members = self._bootstrap.choose_initial_members(theirs, positions)
             if self._bootstrap.waits_for_peers and not waited:

@@ -38,6 +38,27 @@ def test_restarted_server_catches_up_on_account_changes(kind: Kind) -> None:
         assert admitted("n1") == [True, False, False]
 
 
+@pytest.mark.req("PRO-AUT-021")
+@pytest.mark.parametrize("jetstream", [False, True], ids=["core", "jetstream"])
+@BOTH
+def test_server_that_restarts_alone_uses_outdated_jwts_only_on_nats_server(kind: Kind, *, jetstream: bool) -> None:
+    """refjs admits only a local client of the system account, until a second server has started."""
+    realm = Realm()
+    closed, other = realm.account(), realm.account()
+    with TokenCluster(kind, realm.config(FULL), jetstream=jetstream) as cluster:
+        system = cluster.login("n1", realm.system)
+        cluster.await_routes(system)
+        cluster.servers["n3"].stop()
+        assert len(system.ask(UPDATE, realm.jwt(closed, {"conn": 0}), 2)) == 2
+        cluster.servers["n1"].stop()
+        cluster.servers["n2"].stop()
+        cluster.servers["n3"].start()
+
+        assert [cluster.admits("n3", each) for each in (closed, realm.system)] == [kind is RealServer, True]
+        cluster.servers["n2"].start()
+        assert eventually(lambda: cluster.admits("n3", other) and not cluster.admits("n3", closed))
+
+
 @pytest.mark.req("CLU-ACC-001", "CLU-ACC-002", "CLU-ACC-003")
 @BOTH
 def test_account_limits_apply_to_the_whole_cluster(kind: Kind) -> None:

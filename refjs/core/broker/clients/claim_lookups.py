@@ -52,6 +52,8 @@ class ClaimLookups(Worker):
         self._lookups: dict[str, _Delay] = {}
         self._holds: dict[str, _Delay] = {}
         self._waiting: list[tuple[str, Callable[[], None]]] = []
+        self.has_reached_majority: Callable[[], bool] = lambda: True
+        """Returns whether enough servers have been reached since the start to know of every revocation."""
         self._inbox = b"$SYS._INBOX.%b." % engine.secrets.token(TOKEN_SIZE)
         self._pack_timer = Timer(self._on_pack_request_timer)
         if self._store.writable:

@@ -6,7 +6,7 @@ account JWTs. If an account uses auth callout, logins to that account are passed
 
 from __future__ import annotations
 
-from typing import final
+from typing import Final, final
 
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.claim_token import AccountClaims, UserClaims, UserLimits, read_user_jwt
@@ -29,6 +29,13 @@ from refjs.core.engine.connection import Connection
 from refjs.core.engine.engine import Engine
 from refjs.core.types.log_line import Level
 from refjs.core.wire.connect import ConnectOptions
+
+_LOOPBACK: Final = ("127.0.0.0/8", "::1/128", "::ffff:127.0.0.0/104")
+_NOT_SYNCHRONIZED: Final = LoginRefused(
+    "Account JWTs Not Synchronized",
+    "login refused: the account JWTs may be outdated until this server has reached a majority of its cluster",
+)
+"""Clients stop reconnecting after repeated authorization errors, so this refusal has its own text."""
 
 
 @final
@@ -92,6 +99,8 @@ class OperatorUsers(Authenticator):
     def _authenticate_user(
         self, connection: Connection, options: ConnectOptions, user: UserClaims
     ) -> Admitted | LoginRefused | Undecided:
+        if not self._lookups.has_reached_majority() and not self._is_local_system_user(connection, user):
+            return _NOT_SYNCHRONIZED
         account = self._accounts.find(user.account)
         if isinstance(account, str):
             return self._log_and_build_refusal(connection, f"Account JWT lookup error: {account}")
@@ -115,6 +124,10 @@ class OperatorUsers(Authenticator):
             callout_authority = ClaimedAuthority(account, self._accounts, self._lookups, self._engine)
             return self._callout.send_auth_request(connection, options, callout_authority, user.claims)
         return self._build_login_result(user, account, limits)
+
+    def _is_local_system_user(self, connection: Connection, user: UserClaims) -> bool:
+        """Return whether this is the login that an operator needs to rescue a cluster that has lost its majority."""
+        return user.account == self._engine.accounts.system.name and is_in_networks(connection.host, _LOOPBACK)
 
     def _log_and_build_refusal(self, connection: Connection, reason: str, level: Level = Level.DEBUG) -> LoginRefused:
         self._engine.log(level, f"{connection.label} - {reason}")

@@ -5,7 +5,8 @@ If the digests differ, each server sends all of its records, and ``ClaimedAccoun
 newer ones.
 
 A starting server may have missed a revocation. Its logins therefore wait until it has the records of all servers that
-it knows, but for no longer than the resolver's timeout.
+it knows, but for no longer than the resolver's timeout. After that, they are refused until the server has reached a
+majority of its cluster, which includes a server with every JWT that a majority has stored.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from refjs.core.broker.clients.claim_ledger import ClaimRecord
 from refjs.core.broker.clients.claim_lookups import ALL_ACCOUNTS, ClaimLookups, hash_stored_jwts
 from refjs.core.broker.clients.claimed_accounts import ClaimedAccounts
 from refjs.core.cluster.accounts.notes import CLAIMS_DIGEST, CLAIMS_RECORD, CLAIMS_SENT, NoteReceiver, Notes
+from refjs.core.cluster.logs import META
+from refjs.core.engine.engine import Engine
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.units import Nanos, ServerId
 
@@ -25,32 +28,46 @@ from refjs.core.types.units import Nanos, ServerId
 class ClaimSync(NoteReceiver):
     """Brings the directories of this server and its peers to the same state."""
 
-    def __init__(self, notes: Notes, accounts: ClaimedAccounts, lookups: ClaimLookups, now: Nanos) -> None:
+    def __init__(self, notes: Notes, accounts: ClaimedAccounts, lookups: ClaimLookups, engine: Engine) -> None:
         self._notes = notes
         self._accounts = accounts
         self._store = accounts.store
         self._trust = accounts.trust
-        self._due = now + self._store.interval
+        self._due = engine.now + self._store.interval
+        self._engine = engine
         self._lookups = lookups
         self._awaited: set[str] = set()
         """The servers whose records the logins wait for."""
-        self._is_first_sync_done = False
+        self._reached: set[str] = set()
+        """The other servers that have been online since the start."""
+        self._has_majority = False
+        lookups.has_reached_majority = self._has_reached_majority
         self.has_delayed_logins = False
 
     def delay_logins_until_synced(self, peers: Iterable[str]) -> None:
         """Delay all logins until ``peers`` have sent their records, and at least one server has done so."""
         self.has_delayed_logins = True
-        if not self._is_first_sync_done:
-            self._awaited.update(peers)
-            self._lookups.delay_account_logins(ALL_ACCOUNTS, self._store.timeout)
+        self._awaited.update(peers)
+        self._lookups.delay_account_logins(ALL_ACCOUNTS, self._store.timeout)
+
+    def _has_reached_majority(self) -> bool:
+        """Return whether that has ever happened. Only JetStream has members, so other clusters count their routes."""
+        if not self._has_majority:
+            view = self._engine.cluster_view
+            members = {each.name for each in view.members(META)} if self._engine.options.jetstream else set()
+            reached = len(self._reached & members if members else self._reached)
+            self._has_majority = 2 * (reached + 1) > (len(members) or view.configured_peers + 1)
+        return self._has_majority
 
     def _mark_peer_synced(self, peer: ServerId) -> None:
         self._awaited.discard(peer)
-        if not self._awaited and not self._is_first_sync_done:
-            self._is_first_sync_done = True
+        if not self._awaited and self._has_reached_majority():
             self._lookups.resume_account_logins(ALL_ACCOUNTS)
 
     def on_peer_online(self, peer: ServerId) -> None:
+        if not self._has_reached_majority():  # An older server, or one without a directory, never confirms its records.
+            self._lookups.delay_account_logins(ALL_ACCOUNTS, self._store.timeout)
+        self._reached.add(peer)
         self._awaited.add(peer)
         self._request_records_by_digest([peer], wants_digest=True)
 

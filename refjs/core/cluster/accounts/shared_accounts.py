@@ -49,7 +49,7 @@ class SharedAccounts:
 
             broker.accounts.add_watcher(loading.FirstLogins(notes, broker.identities.lookups))
             if claimed.store.writable:
-                self._sync = claim_sync.ClaimSync(notes, claimed, broker.identities.lookups, broker.engine.now)
+                self._sync = claim_sync.ClaimSync(notes, claimed, broker.identities.lookups, broker.engine)
                 self._receivers.append(self._sync)
 
     def mark_peer_online(self, peer: ServerId) -> None:

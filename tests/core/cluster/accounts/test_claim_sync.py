@@ -176,14 +176,25 @@ def test_login_to_a_restarted_server_waits_for_the_jwts_of_its_peers(tmp_path: P
 
 
 @pytest.mark.req("PRO-AUT-021")
-def test_restarted_server_without_peers_admits_users_after_the_resolver_timeout(tmp_path: Path) -> None:
-    """The wait is shorter than the authentication timeout, so the first client is not disconnected."""
+def test_restarted_server_admits_nobody_until_it_has_reached_a_majority(tmp_path: Path) -> None:
+    """One of the two other servers is enough. The refusal is not an authorization error, so clients try again."""
     site = OperatorNet(tmp_path)
-    account = site.account()
+    revoked, other = site.account(), site.account()
     net = site.start()
+    site.stop("n3")
+    site.push(site.jwt(revoked, revocations={"*": 6}))
+    site.stop("n2")
     net.isolate("n3")
-    net.restart("n3")
-    began = net.now
+    net.start("n3")
+    for _ in range(2):
+        assert site.login("n3", revoked, claims={"iat": 5}).error == "Account JWTs Not Synchronized"
+        net.run(20 * SECOND)
 
-    assert site.login("n3", account).is_in
-    assert SECOND < net.now - began < 2 * SECOND
+    net.heal()
+    net.step("n1", PeerFound(ServerId("n3")))
+    net.step("n3", PeerFound(ServerId("n1")))
+    net.run(TRAVEL)
+    assert site.login("n3", revoked, claims={"iat": 5}).error == "Authorization Violation"
+    net.isolate("n3")
+    net.run(20 * SECOND)
+    assert site.login("n3", other).is_in
