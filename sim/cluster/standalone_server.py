@@ -6,8 +6,7 @@ docs/run-the-server/durability.md).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
 from typing import Final, assert_never, final
 
 from refjs.core.broker.broker import Broker
@@ -28,11 +27,10 @@ from refjs.core.engine.events import (
 )
 from refjs.core.engine.fsync_gate import FsyncGate
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.storage.body_store import LostBodyError
 from refjs.core.types.config import PersistMode, StorageKind
 from refjs.core.types.log_line import LogLine
 from refjs.core.types.rng import Rng
-from refjs.core.types.units import MILLISECOND, Nanos
+from refjs.core.types.units import Nanos
 from sim.checkers.online.durable_replies import DurableReplies
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
@@ -54,7 +52,6 @@ from sim.world.settings import ScriptSettings, Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
-_RESTART_NS: Final[Nanos] = 100 * MILLISECOND
 _FIRST_AUDIT: Final = 16
 """The number of steps after startup at which the data on disk is first compared with the state in memory.
 
@@ -83,8 +80,6 @@ class _Machine(Machine[Event]):
         self._store = Store(server.name, server.disk, self.configuration.keys)
         self._replies = DurableReplies(auditor, self._store)
         self.broker: Broker | None = None
-        self.give_up: Callable[[], None] = server.kill
-        """A callback that terminates the process, as a real server does after an unrecoverable error."""
         self._server = server
         self._rng = rng
 
@@ -102,13 +97,7 @@ class _Machine(Machine[Event]):
     def step(self, event: Event, now: Nanos) -> None:
         assert self.broker is not None
         disk = self._server.disk
-        try:
-            effects = self.broker.step(event, now)
-        except LostBodyError:  # restart if both copies of an index page are corrupt (decision 0020)
-            if disk.is_healthy:
-                raise
-            self.give_up()
-            return
+        effects = self.broker.step(event, now)
         self._steps += 1
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
             sent = [each.data for each in effects if isinstance(each, Send)]
@@ -220,14 +209,8 @@ class StandaloneServer(Served):
             sync_always = setup.sync_interval_ns == 0
         self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always)
         self._machine.sync_interval = setup.sync_interval_ns or 0
-        self._machine.give_up = self._kill_and_schedule_restart
         self._server.install(self._machine)
         self._server.disk.adopt(self._profiles[name].disk_behaviour)
-
-    def _kill_and_schedule_restart(self) -> None:
-        """Kill the server and restart it after a short delay, as a process supervisor would."""
-        self.operate(self._server.name, up=False)
-        self._world.after(_RESTART_NS, partial(self.operate, self._server.name, up=True))
 
     @property
     def hosts(self) -> Sequence[Server[Event]]:

@@ -30,7 +30,7 @@ from refjs.core.cluster.replica_work import Topic
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
-from refjs.core.storage.body_store import LostBodyError
+from refjs.core.storage.body_store import DamagedPage, LostBodyError
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Unreadable
 from refjs.core.types.log_line import Level
@@ -64,7 +64,7 @@ class GroupCompaction:
         group.was_leading = leads
         try:
             self._apply_entries_and_run_maintenance(group, jetstream)
-        except LostBodyError as error:
+        except (LostBodyError, DamagedPage) as error:
             self._logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
 
     def compact_at_shutdown(self, jetstream: JetStream) -> None:

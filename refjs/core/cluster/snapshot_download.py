@@ -22,7 +22,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.follower import needs_snapshot
 from refjs.core.raft.messages import InstallSnapshot, Snapshot
 from refjs.core.replica.snapshot_parts import Position, SnapshotBuilder, SnapshotSource
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import DamagedPage, LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.log_line import Level
@@ -209,7 +209,7 @@ def receive_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, not
         if not builder.is_complete:
             return
         state = bodies.save_downloaded_snapshot(builder.store, builder.finish(), group.raft.state.applied)
-    except (CorruptData, LostBodyError) as error:
+    except (CorruptData, LostBodyError, DamagedPage) as error:
         logs.queue_group_log_line(group, Level.WARN, f"{error}; fetching all messages from the leader")
         abandon_download(group)
         _begin_download(group, host, reuses_messages=False)

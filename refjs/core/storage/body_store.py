@@ -46,6 +46,13 @@ class UnreadableMessage(Unreadable):
         self.seq = seq
 
 
+class DamagedPage(UnreadableMessage):
+    """Both copies of the index page of the message ``seq`` are damaged.
+
+    It interrupts an operation as a failed read does. Waiting cannot help, so the stream's index is then replaced.
+    """
+
+
 class BodyStore(ABC):
     """Stores message bodies and other blobs on disk, and identifies each blob by an integer location.
 

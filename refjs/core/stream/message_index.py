@@ -18,7 +18,14 @@ from struct import Struct
 from sys import byteorder
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.core.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import (
+    REDUNDANT,
+    SEGMENT_SHIFT,
+    BodyStore,
+    DamagedPage,
+    LostBodyError,
+    UnreadableMessage,
+)
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.records import OVERHEAD
@@ -141,7 +148,7 @@ class _Page:
 class MessageIndex:
     """The index of a stream's on-disk messages, by sequence.
 
-    Any method that reads an index page from disk may raise ``LostBodyError`` or ``Unreadable``.
+    Any method that reads an index page from disk may raise ``UnreadableMessage``, or its subclass ``DamagedPage``.
     """
 
     def __init__(self, body_store: BodyStore) -> None:
@@ -411,7 +418,7 @@ class MessageIndex:
                     self.tighten_segment_bounds(number)
                 elif page.changes:  # Only a loaded page is written again.
                     self._load_rows(number, page)
-            except LostBodyError:
+            except (LostBodyError, DamagedPage):
                 if is_old:
                     lost.append(LostPage(number, UNKNOWN, 0, page.highest))
                 else:
@@ -442,7 +449,7 @@ class MessageIndex:
             if page.is_loaded and page.changes:  # The copies on disk are out of date.
                 self._write_pages([page])
                 continue
-            data = self._read_page(page)
+            data = self._read_needed_page(number, page)
             if page.location >> SEGMENT_SHIFT == segment:
                 page.location = self._rewrite_page_copy(page.location, data)
             if page.twin >> SEGMENT_SHIFT == segment:
@@ -469,10 +476,7 @@ class MessageIndex:
 
     def _load_rows(self, number: int, page: _Page) -> bytearray:
         if not page.is_loaded:
-            try:
-                page.rows = decode_page(self._read_page(page), _ROW_SIZE)
-            except Unreadable as error:
-                raise UnreadableMessage(str(error), self._body_store, number * ROWS) from error
+            page.rows = decode_page(self._read_needed_page(number, page), _ROW_SIZE)
             page.is_loaded = True
             self._cache_page(number, page)
         return page.rows
@@ -525,6 +529,15 @@ class MessageIndex:
             self._body_store.release(self._body_store.store_body(padding), len(padding))
         for at, page in enumerate(pages):
             page.twin = self._body_store.store_body(encoded[at])
+
+    def _read_needed_page(self, number: int, page: _Page) -> bytes:
+        """Read a page for an operation that cannot continue without it."""
+        try:
+            return self._read_page(page)
+        except Unreadable as error:
+            raise UnreadableMessage(str(error), self._body_store, number * ROWS) from error
+        except LostBodyError as error:
+            raise DamagedPage(f"an index page is lost: {error}", self._body_store, number * ROWS) from error
 
     def _read_page(self, page: _Page) -> bytes:
         failure = ""

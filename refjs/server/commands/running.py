@@ -19,7 +19,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
-from refjs.core.storage.body_store import LostBodyError
 from refjs.core.types.log_line import Level
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
@@ -175,9 +174,6 @@ def _start_memory_trimmer(server: Server) -> None:
 def _log_fatal_error(failure: asyncio.Future[None], log: Log) -> int:
     error = failure.exception()
     assert error is not None, "the failure future must hold an exception"
-    if isinstance(error, LostBodyError):
-        log.write(Level.FATAL, f"Stopped serving: a stream's index is lost: {error}; restart to rebuild it")
-        return BROKEN
     for line in "".join(traceback.format_exception(error)).splitlines():
         log.write(Level.ERROR, line)
     log.write(Level.FATAL, f"Stopped serving: {error!r}")

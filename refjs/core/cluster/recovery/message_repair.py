@@ -21,7 +21,7 @@ from refjs.core.cluster.replica_work import Topic
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
 from refjs.core.replica.damaged_state import format_ranges
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import DamagedPage, UnreadableMessage
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.storage.log_segments import IN_ENTRY
 from refjs.core.stream import compaction, paging
@@ -43,7 +43,7 @@ def read_body_or_repair(logs: ClusterLogs, group: Group, host: StreamHost, seq: 
     """
     try:
         message = (host.replica.stream.store if group.work.remains is None else group.work.remains).get(seq)
-    except LostBodyError as error:
+    except DamagedPage as error:
         logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
         return None
     loss = None if message is None else message.find_loss()

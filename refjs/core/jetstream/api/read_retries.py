@@ -6,6 +6,9 @@ A failed read says nothing about the data, so it never counts as a loss. There a
   stream keeps serving everything else.
 - Any other operation may be half done, such as the application of a log entry. The error propagates to the code that
   began the operation, which calls ``close_stream``. The stream is then opened again from its files, as after a crash.
+
+A ``DamagedPage`` takes the same two ways, but nothing waits for it. Opening the stream again rebuilds the page, and a
+replica can also be restored from its peers.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import DamagedPage, UnreadableMessage
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
@@ -77,7 +80,11 @@ class ReadRetries:
     def await_message(self, error: UnreadableMessage) -> None:
         """Read a message again until that succeeds or the message is removed, and then resume the stream's work."""
         group = self.find_group(error)
-        if group:
+        if group and isinstance(error, DamagedPage):
+            logs = self._engine.logs
+            if not logs.replaces_index(self._hosts[group].assignment, str(error)):
+                logs.failed_reads.append((group, str(error)))  # The caller is still using the stream.
+        elif group:
             seqs = self._record_failure(group, str(error)).seqs
             if len(seqs) < _SEQS_MAX:
                 seqs[error.seq] = None
@@ -140,8 +147,6 @@ class ReadRetries:
                     message.find_loss()
             except UnreadableMessage as error:
                 self.await_message(error)
-                if self._engine.now - outage.since >= _REPAIR_DELAY:
+                if self._engine.now - outage.since >= _REPAIR_DELAY and not isinstance(error, DamagedPage):
                     self._engine.logs.fetch_from_peers(host.assignment, host.replica, error)
-            except LostBodyError:  # The next request for the message reports the damaged index.
-                pass
         host.resume_after_unreadable_message()

@@ -33,7 +33,7 @@ from refjs.core.jetstream.streams.incremental import purge_stream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
 from refjs.core.replica.outcomes import GroupOutcome
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream import config as rules
 from refjs.core.stream.entries import DeleteMessage, Purge, Refused, Removed
 from refjs.core.stream.incremental import MissingSeqs
@@ -397,8 +397,6 @@ class StreamApi:
             self._engine.hooks.await_message(error)
             request.reply_with_error(table.STREAM_MSG_DELETE_FAILED.filled("the disk cannot read the message"))
             return
-        except LostBodyError:  # Applying the deletion reports the damaged index.
-            pass
 
         def answer(outcome: GroupOutcome) -> None:
             config = host.replica.stream.config
