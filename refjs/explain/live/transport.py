@@ -81,7 +81,10 @@ def _parse_proxy_url(url: str) -> tuple[Address, list[bytes]]:
 
 
 def _open_socks_tunnel(sock: socket.socket, address: Address, login: list[bytes]) -> None:
-    """Perform the handshakes of RFC 1928 and RFC 1929. The proxy resolves a host name."""
+    """Perform the handshakes of RFC 1928 and RFC 1929. The proxy resolves a host name.
+
+    python-socks is not used, because it refuses a login that is not ASCII and ignores one without a password.
+    """
     sock.sendall(b"\x05\x02\x00\x02" if login else b"\x05\x01\x00")
     method = _read_exactly(sock, 2)
     if method == b"\x05\x02" and login:
