@@ -1,7 +1,8 @@
 """Settings for all tests: the number of random examples, missing tools, and the build under test.
 
 Environment variables:
-- ``REFJS_REQUIRE_PEERS`` or ``CI``: a test that needs nats-server fails, instead of being skipped, if there is none.
+- ``REFJS_REQUIRE_TOOLS``: a test fails, instead of being skipped, if a program is missing.  ``.ci/run`` sets this.
+- ``CI``: a test that needs nats-server fails, instead of being skipped, if there is none.
 - ``HYPOTHESIS_PROFILE``: ``default`` or ``ci`` (the same examples in each run), ``quick`` (fewer examples),
   ``nightly`` (many new examples in each run) or ``mutants`` (like ``default``, but stops at the first failure).
 - ``REFJS_COMPILED``: the core must be the compiled one.  ``make compiled`` sets this.
@@ -48,7 +49,8 @@ if settings().derandomize:
 _COLLECTIONS: Final = (20_000, 10, 10)
 """The garbage collector's thresholds. With the defaults, a worker spends much of its time scanning collected tests."""
 _HAS_FAILED = pytest.StashKey[bool]()
-PEERS_REQUIRED = bool(os.environ.get("REFJS_REQUIRE_PEERS") or os.environ.get("CI"))
+PEERS_REQUIRED = bool(os.environ.get("CI"))
+TOOLS_REQUIRED = bool(os.environ.get("REFJS_REQUIRE_TOOLS"))
 NO_PEER = missing_tools.reason("nats-server")
 
 _REAL_SOCKETS: Final = (
@@ -163,6 +165,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Record that a test has failed, even if a retry passes."""
     report = yield
+    if TOOLS_REQUIRED and report.skipped and (missing := missing_tools.find_missing_programs(str(report.longrepr))):
+        report.outcome, report.longrepr = "failed", f"{missing_tools.reason(*missing)} (all tools are required here)"
     if report.failed:
         item.stash[_HAS_FAILED] = True
     return report

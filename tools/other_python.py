@@ -6,6 +6,7 @@ Python, nothing is printed.
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -18,9 +19,15 @@ NAMES: Final = ("python3.14", "python3.13", "python3.12", "python3.11")
 NEEDED: Final = ("simpy", "networkx", "msgspec", "numpy", "pyyaml")
 
 
+def _list_pyenv_interpreters() -> list[str]:
+    """Return the interpreters that pyenv has installed. Its commands on PATH work only for the selected version."""
+    versions = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv", "versions")
+    return [str(path) for name in NAMES for path in sorted(versions.glob(f"*/bin/{name}"))]
+
+
 def find() -> str:
     """Return the command of another minor release that has ``venv``, or an empty string."""
-    for name in filter(which, NAMES):
+    for name in (*filter(which, NAMES), *_list_pyenv_interpreters()):
         reported = subprocess.run(
             [name, "-c", "import ensurepip, venv, sys; print(sys.version_info[1])"],
             capture_output=True,

@@ -28,7 +28,13 @@ def main() -> None:
             build_wheel(copy_repository(Path(copy)), folder.resolve(), "gcc")
         return
     clients = [partial(toolchains.program, language) for language in toolchains.LANGUAGES]
-    for build in (*clients, toolchains.nats_command, toolchains.prometheus_exporter, toolchains.chromium):
+    for build in (
+        *clients,
+        toolchains.nats_command,
+        toolchains.actionlint,
+        toolchains.prometheus_exporter,
+        toolchains.chromium,
+    ):
         with suppress(pytest.skip.Exception):
             build()
 

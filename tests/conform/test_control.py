@@ -26,6 +26,7 @@ from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, profile
+from tests.support import toolchains
 from tools.tidy import ROOT
 
 Server: TypeAlias = Callable[[Trace], Observations]
@@ -202,8 +203,8 @@ def test_page_about_gating_shows_the_example_workflow() -> None:
     assert f"```yaml\n{_WORKFLOW.read_text()}```" in page
 
 
-@pytest.mark.needs("actionlint")
+@pytest.mark.needs("go")
 def test_actionlint_accepts_the_example_workflow() -> None:
     """It prints nothing for a valid file."""
-    ran = subprocess.run(["actionlint", _WORKFLOW], capture_output=True, text=True, check=False)
+    ran = subprocess.run([toolchains.actionlint(), _WORKFLOW], capture_output=True, text=True, check=False)
     assert (ran.returncode, ran.stdout) == (0, "")

@@ -40,6 +40,7 @@ from refjs.core.types.profile import DEFAULT
 from refjs.testing import InProcessServer
 from tests.conform.foreign import HARMFUL, Proxy
 from tests.conform.helpers import disguised, failure_of
+from tests.support import toolchains
 
 _FORMATS = ("json", "junit", "html", "markdown", "badge")
 
@@ -236,10 +237,11 @@ def test_program_with_a_kill_or_a_set_up_exits_with_1_only_on_nats_server(name: 
 
 @pytest.mark.long
 @pytest.mark.peer("2.15.4")
-@pytest.mark.needs("nats")
+@pytest.mark.needs("go")
 def test_commands_with_a_kill_print_the_wrong_value(nats_server_binary: Path, tmp_path: Path) -> None:
     """The last response has the value that the script's comment names."""
     (tmp_path / "nats-server").symlink_to(nats_server_binary)
+    (tmp_path / "nats").symlink_to(toolchains.nats_command())
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     environment = {

@@ -21,6 +21,8 @@ _HINTS: Final = {
     "git": "Git",
     "prlimit": "util-linux",
     "setpriv": "util-linux",
+    "libnats": "nats.c 3.13",
+    "dependencies": "the dependencies that a build could not download",
     "python": "a second Python version",
 }
 """What to install to get each program.  A program that is not listed is installed under its own name."""
@@ -39,9 +41,15 @@ def require(*programs: str) -> None:
         pytest.skip(reason(*missing))
 
 
+def find_missing_programs(skip_reason: str) -> list[str]:
+    """Return the programs that ``skip_reason`` names as missing."""
+    found = _REASON.search(skip_reason)
+    return found[1].split() if found else []
+
+
 def summary(reasons: Iterable[str]) -> str:
     """Return the summary line for tests that were skipped for ``reasons``.  It is empty if no tool was missing."""
-    missing = [found[1].split() for found in map(_REASON.search, reasons) if found]
+    missing = list(filter(None, map(find_missing_programs, reasons)))
     if not missing:
         return ""
     hints = sorted({_HINTS.get(program, program) for programs in missing for program in programs}, key=str.lower)

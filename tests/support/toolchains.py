@@ -25,6 +25,7 @@ EXAMPLES: Final = Path(__file__).parents[2] / "examples"
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "chromium-headless-shell")
 PROMETHEUS_EXPORTER: Final = "github.com/nats-io/prometheus-nats-exporter@v0.20.2"
 SURVEYOR: Final = "github.com/nats-io/nats-surveyor@v0.9.11"
+ACTIONLINT: Final = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12"
 _BUILD_SECONDS: Final = 900
 _JAVA: Final = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")  # These flags shorten the start.
 _TRIES: Final = 3
@@ -41,7 +42,7 @@ _CUT_OFF: Final[set[tuple[str, ...]]] = set()
 def run_build(*command: str, cwd: Path, **environment: str) -> None:
     """Run a build, retrying after download errors. Skip the test if the downloads keep failing."""
     if command in _CUT_OFF:
-        pytest.skip(f"{' '.join(command)}: the registry cannot be reached from here")
+        pytest.skip(f"{reason('dependencies')}; the registry cannot be reached for {' '.join(command)}")
     said = ""
     for _ in range(_TRIES):
         done = subprocess.run(
@@ -58,7 +59,7 @@ def run_build(*command: str, cwd: Path, **environment: str) -> None:
         said = f"{' '.join(command)}:\n{done.stdout[-2000:]}\n{done.stderr[-2000:]}"
         assert _NO_NETWORK.search(said), said
     _CUT_OFF.add(command)
-    pytest.skip(f"the registry cannot be reached from here: {said}")
+    pytest.skip(f"{reason('dependencies')}; the registry cannot be reached for {said}")
 
 
 def _copy(language: str) -> Path:
@@ -210,7 +211,7 @@ def _build_c_driver(home: Path, source: Path) -> list[str]:
     query = ["pkg-config", "--cflags", "--libs", "libnats >= 3.13", "libcjson"]
     flags = subprocess.run(query, capture_output=True, text=True, check=False)
     if flags.returncode:
-        pytest.skip("pkg-config does not find nats.c 3.13 and cJSON")
+        pytest.skip(reason("libnats", "libcjson"))
     home.mkdir(parents=True, exist_ok=True)
     run_build("cc", "-o", str(home / "driver"), "driver.c", *flags.stdout.split(), "-pthread", cwd=source)
     return [str(home / "driver")]
@@ -238,6 +239,12 @@ def prometheus_exporter() -> str:
 def surveyor() -> str:
     """Return the path of nats-surveyor. Skip the test if it cannot be built."""
     return _installed("nats-surveyor", SURVEYOR)
+
+
+@cache
+def actionlint() -> str:
+    """Return the path of the linter for GitHub workflows. Skip the test if it cannot be built."""
+    return _installed("actionlint", ACTIONLINT)
 
 
 def _installed(name: str, module: str) -> str:

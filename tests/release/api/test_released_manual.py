@@ -14,6 +14,8 @@ from tests.support.manual import API_PAGE, find_commands, find_python_blocks, is
 from tests.support.released_refjs import PREVIOUS, check_out
 from tools.tidy import ROOT
 
+pytestmark = pytest.mark.needs("git")
+
 _FORMER_NAMES: Final = "docs/reference/former-names.md"
 """The page of 0.5.0 that listed older names. The changelog has their upgrade step."""
 
