@@ -32,7 +32,17 @@ _SIZES: Final = {
     "refjs.core.stream.encoded_ids": {"_BLOCK": 32},
     "refjs.core.types.steps": {"_RUN": 64, "_SAMPLED": 8},
     "refjs.core.storage.read_cache": {"_WINDOWS_MAX": 2, "_NEAR": 1024, "_AHEAD": 4096},
-    "refjs.core.replica.stream_log": {"SEGMENT_MIN": 32 << 10, "_PAGES": 1, "_MOVED_MIN": 8, "_MOVED_MAX": 16},
+    "refjs.core.replica.stream_log": {
+        "SEGMENT_MIN": 32 << 10,
+        "_PAGES": 1,
+        "_MOVED_MIN": 8,
+        "_MOVED_MAX": 16,
+        "_DELETED_MAX": 4,
+    },
+    "refjs.core.storage.segment_usage": {"_SEGMENTS": 8},
+    "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10},
+    "refjs.core.cluster.logs": {"_READY_BYTES": 16 << 10},
+    "refjs.core.replica.erasure": {"_RECORDS": 16},
     "refjs.core.cluster.group_bodies": {"_PAGES": 1, "_MOVED": 16},
     "refjs.core.jetstream.api.paging": {"NAMES_PAGE": 16, "LIST_PAGE": 8},
 }

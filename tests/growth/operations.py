@@ -238,7 +238,9 @@ OPERATIONS: Final = {
     "message get, seq": Operation(_request("STREAM.MSG.GET.S", {"seq": 1}), is_small=True),
     "message get, last": Operation(_request("STREAM.MSG.GET.S", {"last_by_subj": "s.first.x"}), is_small=True),
     "message get, last wildcard": Operation(_request("STREAM.MSG.GET.S", {"last_by_subj": "s.*.*"})),
-    "message get, next": Operation(_request("STREAM.MSG.GET.S", {"next_by_subj": "s.*.x", "seq": 2})),
+    "message get, next": Operation(  # The publish waits for an uncommitted tail, which has the wanted message.
+        _chain(_publish("s.many.0"), _request("STREAM.MSG.GET.S", {"next_by_subj": "s.*.x", "seq": 2}))
+    ),
     "message delete": Operation(_request("STREAM.MSG.DELETE.S", {"seq": 1, "no_erase": True}), is_small=True),
     "message erase": Operation(_request("STREAM.MSG.DELETE.S", {"seq": 1})),
     "direct get, seq": Operation(_get_directly(seq=1), is_small=True),

@@ -75,6 +75,11 @@ class Servers(ClusterNet):
         """Measure the turns of the block."""
         self._cost = Cost()
         tracemalloc.start()
+        # Appending to a file that was allocated before the tracing began would count the whole file as new memory.
+        for file in [file for disk in self.disks.values() for file in disk._files.values()]:
+            content = bytes(file)
+            file.clear()
+            file.extend(content)
         try:
             yield self._cost
         finally:

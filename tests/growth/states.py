@@ -166,6 +166,7 @@ def _add_streams(state: State) -> None:
 
 
 def _add_uncommitted_tail(state: State) -> None:
+    state.net.crown("n1")  # A request for a meta leader elsewhere would be lost.
     state.net.isolate("n1")
     state.publish(("s.many.0", b"", bytes(1024)) for _ in range(state.size))
 

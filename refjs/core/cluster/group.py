@@ -24,6 +24,7 @@ from refjs.core.replica.locations import has_messages
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
+from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq, ServerId
@@ -318,7 +319,8 @@ class Group:
             return True
         raft = self.raft
         position = raft.peers.index(raft.me) if raft.me in raft.peers else 0
-        size = size if self.body_store is None else min(size, _LARGE_INDEX)
+        if self.body_store is not None:
+            size = min(size, max(_LARGE_INDEX, 2 * scale_segment_size(size), 4 * self.body_store.checkpoint_size))
         return 8 * raft.state.store.entries_size >= (4 + position) * size
 
     def has_other_voters(self) -> bool:

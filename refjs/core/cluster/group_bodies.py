@@ -29,7 +29,7 @@ from refjs.core.replica.sequence_journal import Applied, SequenceJournal
 from refjs.core.replica.stream_bodies import StreamBodies, describe_recovered_message
 from refjs.core.storage.body_store import BodyStore, Survivor
 from refjs.core.storage.cipher import Cipher, Keyring
-from refjs.core.storage.codec import Reader, Writer
+from refjs.core.storage.codec import Reader, Writer, encode_varint
 from refjs.core.storage.disk import Disk, DiskError, Unreadable
 from refjs.core.storage.encrypted_log import EncryptedFile
 from refjs.core.storage.headroom import HeadroomDisk
@@ -68,7 +68,8 @@ _MOVED: Final = 256
 _PARTS_MAX: Final = 64
 """The maximum number of incremental steps for preparing one snapshot.
 
-After the last allowed step, the snapshot is finished in a single call so that the Raft log cannot grow without limit.
+After the last one, the snapshot is written, so that the Raft log cannot grow without limit. The next snapshot moves
+the messages that are left in a sparse segment.
 """
 WASTE_MAX: Final = 32 << 20
 """The amount of unused disk space, in bytes, that a replica tolerates before it reclaims space.
@@ -243,7 +244,7 @@ class GroupBodies(BodyStore):
             self._sparse if self._parts or self.reclaimer is not None else self.segments.usage.next_segment_to_compact()
         )
         if sparse and (self._emptied_to or not self._parts):
-            compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
+            compaction.empty_segment(replica.stream.store, sparse, self._emptied_to, _MOVED)
         state = self._save(replica.stream.store, replica.index, applied)
         self.segments.logs.id_seqs = replica.stream.msg_id_seq_bounds()
         return state
@@ -263,15 +264,15 @@ class GroupBodies(BodyStore):
         self._completed = segments.logs.turn_log_into_segment(applied, segments.usage)
         number = segments.names.serial_for_number(segments.number)
         segments.roll_segment(b"", beside_log=True)
-        writer.u64(_VERSION)
-        writer.blob(encode())  # This writes the second copies of the index pages into the new segment.
+        checkpoint = encode()  # This writes the second copies of the index pages into the new segment.
         segments.encode_usage_counts(writer)
         if self.is_shared:
             self.journal.discard_unwritten()
         self.flush_journal()
         self._disk.sync_now()
         self.is_unused = False
-        state = _INDEX_MARK + writer.to_bytes()
+        head = _INDEX_MARK + encode_varint(_VERSION) + encode_varint(len(checkpoint))
+        state = b"".join([head, checkpoint, writer.to_bytes()])  # A writer would copy the large part twice.
         self.checkpoint_size = len(state)
         if self._headroom is not None:
             self._headroom.reserve_for_checkpoint(len(state))

@@ -209,7 +209,7 @@ class LocalLogs(Logs):
         """Whether a stream was deleted since the last flush."""
         self._recovered: list[str] = []
         """The streams that were just opened. A killed process may have left their last entries in the page cache."""
-        self._rolled: list[StreamLog] = []
+        self._rolled: dict[StreamLog, None] = {}
         self._cleaning: list[tuple[StreamLog, list[int]]] = []
         """The logs that are waiting for an fsync, each with the files that can be deleted after the fsync."""
         self._unassigned: dict[str, str] = {}
@@ -374,14 +374,14 @@ class LocalLogs(Logs):
                 gate.require_fsync(stream, log.body_store.segments.buffered_bytes)
             try:
                 if log.flush():
-                    self._rolled.append(log)
+                    self._rolled[log] = None
             except Unreadable as error:
                 self._end_after_read_error(log, error)
 
     def take_fsync_request(self) -> bool:
         if not self._rolled or self._cleaning:
             return False
-        self._cleaning, self._rolled = [(log, log.removable_segments()) for log in self._rolled], []
+        self._cleaning, self._rolled = [(log, log.removable_segments()) for log in self._rolled], {}
         return True
 
     def synced(self) -> None:

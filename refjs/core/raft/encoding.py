@@ -201,8 +201,8 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
     out.u64(snapshot.index)
     out.u64(snapshot.term)
     _write_members(out, snapshot.members)
-    out.blob(snapshot.data)
-    return out.to_bytes()
+    out.u64(len(snapshot.data))
+    return out.to_bytes() + snapshot.data  # The writer would copy the large data twice.
 
 
 def decode_truncated_snapshot(data: bytes) -> Snapshot:

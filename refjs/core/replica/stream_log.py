@@ -41,7 +41,8 @@ from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
 from refjs.core.storage.records import Damage
-from refjs.core.storage.segments import Segments
+from refjs.core.storage.segment_usage import scale_segment_size
+from refjs.core.storage.segments import ALL, Segments
 from refjs.core.storage.store_format import is_migrated_from_format_5
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.copied import Copied, PassOver
@@ -58,8 +59,8 @@ from refjs.core.types.units import Nanos, Seq
 SEGMENT_MIN: Final = 3 << 20
 """The minimum size in bytes that a segment file reaches before a new segment is started.
 
-Smaller segments would cause too many fsyncs. A restart replays about one segment, whose size is ``SEGMENT_MIN`` or a
-small multiple of the checkpoint size, whichever is larger.
+Smaller segments would cause too many fsyncs. A restart replays about one segment, which is larger than ``SEGMENT_MIN``
+only if the checkpoint or the stream is large.
 """
 _PAGES: Final = 8
 """The number of index pages that are written in one event loop turn."""
@@ -77,6 +78,8 @@ _WASTED: Final = 3
 
 A few segments of unused space are normal if messages are added and removed at the same rate.
 """
+_DELETED_MAX: Final = 128
+"""The number of segment files that are deleted in one turn."""
 _STATES_KEPT: Final = 2
 _ABOVE_ANY_LIMIT: Final = 1 << 60
 _NO_OP: Final = GroupCodec().encode(PassOver(0))
@@ -104,14 +107,15 @@ class StreamLog(Log[GroupEntry]):
         "_failure",
         "_fallback_index",
         "_flushed_to",
-        "_has_rolled",
         "_headroom",
         "_is_paused",
         "_is_touched",
+        "_needs_fsync",
         "_newest",
         "_overhead",
         "_postponed",
         "_reclaimer",
+        "_segment_min",
         "_segments",
         "_sparse",
         "_states_due",
@@ -153,9 +157,10 @@ class StreamLog(Log[GroupEntry]):
         """Whether one of these entries concerns more than the state of a consumer."""
         self._failure: DiskError | None = None
         """The error that has ended a job, which the next flush raises."""
-        self._has_rolled = False
-        """Whether a checkpoint was begun that ``flush`` has not reported yet."""
+        self._needs_fsync = False
+        """Whether the next flush must ask for an fsync, after which old segments are deleted."""
         self._checkpoint_size = 0
+        self._segment_min = SEGMENT_MIN
         self._overhead = 0
         """The size of the newest segment's header, usage counts and second copies of index pages."""
         self._checkpoint_index = 1
@@ -359,8 +364,8 @@ class StreamLog(Log[GroupEntry]):
             raise self._failure
         if self._is_paused:
             return False
-        has_rolled, self._has_rolled = self._has_rolled, False
-        return has_rolled or has_more
+        needs_fsync, self._needs_fsync = self._needs_fsync, False
+        return needs_fsync or has_more
 
     def _write_and_maintain(self) -> bool:
         """Write the proposed entries, and do a step of maintenance. Return whether another step is due."""
@@ -448,7 +453,8 @@ class StreamLog(Log[GroupEntry]):
         return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()
 
     def _max_segment_size(self) -> int:
-        return max(min(SEGMENT_MIN, self._headroom.file_max), _CHECKPOINTS * self._checkpoint_size) + self._overhead
+        usual = min(self._segment_min, self._headroom.file_max)
+        return max(usual, _CHECKPOINTS * self._checkpoint_size) + self._overhead
 
     def _plan_reclaim_if_wasteful(self) -> bool:
         """Return whether there is unused disk space that should be reclaimed."""
@@ -544,13 +550,13 @@ class StreamLog(Log[GroupEntry]):
     def checkpoint(self) -> None:
         """Start a new segment that begins with a checkpoint of the current state."""
         assert not self._is_paused, "a checkpoint needs the state after the last entry"
-        self._roll_segment(1 << 60)
+        self._roll_segment(ALL)
 
     def _write_checkpoint(self) -> Steps[None]:
         """Write a checkpoint in steps, with one turn for each part of a large one."""
         yield from self.pause.encode_ahead()
         self._roll_segment(self.pause.part_size)
-        self._has_rolled = True
+        self._needs_fsync = True
         while self._segments.is_rolling:
             yield WHOLE_TURN
             self._segments.write_checkpoint_part(self.pause.part_size)
@@ -565,6 +571,7 @@ class StreamLog(Log[GroupEntry]):
         checkpoint = self.replica.index()
         self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
         self._checkpoint_size = len(checkpoint)
+        self._segment_min = max(SEGMENT_MIN, scale_segment_size(stream.store.bytes))
         self._headroom.reserve_for_checkpoint(len(checkpoint))
         segments.roll_segment(checkpoint, most=most)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
@@ -591,7 +598,7 @@ class StreamLog(Log[GroupEntry]):
         if self._segments.is_rolling:
             return []
         self._syncing = self._segments.number
-        return self._segments.usage.segments_to_delete()
+        return self._segments.usage.segments_to_delete()[:_DELETED_MAX]
 
     def delete_unused_segments(self, among: list[int] | None = None) -> None:
         """Delete the segment files that are no longer needed, or only those listed in ``among``.
@@ -601,6 +608,9 @@ class StreamLog(Log[GroupEntry]):
         if not self._ended:
             self._durable = self._syncing
             self._segments.remove_marked_for_deletion(among)
+            if among is not None and len(among) == _DELETED_MAX:  # The others follow after the next fsync.
+                self._needs_fsync = True
+                self._request_flush()
             self.schedule_maintenance()
 
     def end(self) -> None:

@@ -27,6 +27,13 @@ _ERASING: Final = 0
 """The number of a pseudo-segment whose presence in a checkpoint means that a secure delete may be unfinished."""
 EVERYTHING: Final = (1, (1 << 64) - 1)
 NOTHING: Final = (0, 0)
+_SEGMENTS: Final = 512
+_SIZE_MAX: Final = 64 << 20
+
+
+def scale_segment_size(stream_bytes: int) -> int:
+    """Return the smallest sensible segment for a stream. Every checkpoint lists all segments, so they must be few."""
+    return min(stream_bytes // _SEGMENTS, _SIZE_MAX)
 
 
 @final
@@ -224,8 +231,9 @@ class SegmentUsage:
 
         If ``among`` is given, only the segments listed in ``among`` are returned.
         """
-        taken = [number for number in self._dead if among is None or number in among]
-        self._dead = [number for number in self._dead if number not in taken]
+        chosen = set(self._dead if among is None else among)
+        taken = [number for number in self._dead if number in chosen]
+        self._dead = [number for number in self._dead if number not in chosen]
         return taken
 
     def live_segments(self) -> list[tuple[int, int]]:

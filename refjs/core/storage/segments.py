@@ -19,6 +19,7 @@ the records after the damage.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import deque
 from contextlib import suppress
 from dataclasses import field
 from itertools import accumulate
@@ -56,6 +57,8 @@ from refjs.core.storage.segment_usage import EVERYTHING, SegmentUsage
 
 VERSION: Final = 3
 """The format version of a segment file. Since version 3, the checkpoint follows records and ends with its size."""
+ALL: Final = 1 << 60
+"""More bytes than any checkpoint has."""
 _SALTED: Final = 2
 """The first version whose checksums have a salt."""
 _MAGIC: Final = b"rjsg"
@@ -139,7 +142,7 @@ class Segments:
         self._locations: list[int] = []
         """The file offsets of the buffered records, computed on demand when a buffered record is read."""
         self._written = 0
-        self._unwritten = memoryview(b"")
+        self._unwritten: deque[memoryview] = deque()
         """The rest of the newest segment's checkpoint, which ``write_checkpoint_part`` has yet to write."""
         self._file = ""
         """The file name of the segment that is being written."""
@@ -490,14 +493,19 @@ class Segments:
 
     def write_checkpoint_part(self, most: int) -> None:
         """Write up to ``most`` further bytes of the newest checkpoint."""
-        part, rest = self._unwritten[:most], self._unwritten[most:]
-        self._unwritten = rest or memoryview(b"")  # An empty slice would keep the whole checkpoint in memory.
-        self.disk.append(self._file, bytes(part))
+        pieces: list[memoryview] = []
+        while self._unwritten and most > 0:
+            piece = self._unwritten.popleft()
+            if len(piece) > most:
+                self._unwritten.appendleft(piece[most:])
+            pieces.append(piece[:most])
+            most -= len(piece)
+        self.disk.append(self._file, b"".join(pieces))
 
     def flush(self) -> None:
         """Write the rest of the checkpoint and the buffered records to disk."""
         if self._unwritten:
-            self.write_checkpoint_part(len(self._unwritten))
+            self.write_checkpoint_part(ALL)
         if self._gathered:
             gathered, self._gathered, self._locations = self._gathered, [], []
             self.disk.append(self._file, b"".join(gathered))
@@ -517,7 +525,7 @@ class Segments:
         self._file, self.salt = self.name(self.number), self._salt_for_segment(self.number)
         self.size = self._written = HEADER_SIZE
 
-    def roll_segment(self, checkpoint: bytes, *, beside_log: bool = False, most: int = 1 << 60) -> None:
+    def roll_segment(self, checkpoint: bytes, *, beside_log: bool = False, most: int = ALL) -> None:
         """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far.
 
         ``beside_log`` has the same meaning as for ``start_segment``. Only the first ``most`` bytes are written at once.
@@ -537,7 +545,7 @@ class Segments:
         content = b"" if self.names.serial_for_number(self.number) == 1 else self._encode_checkpoint(checkpoint)
         parts = [*self._gathered, content, _SIZE.pack(len(content)) if content else b""]
         size, self._gathered, self._locations = sum([len(part) for part in parts]), [], []
-        self._unwritten = memoryview(b"".join([self._encode_header(size, content), *parts]))
+        self._unwritten += [memoryview(part) for part in (self._encode_header(size, content), *parts) if part]
         self.write_checkpoint_part(most)
         self.size = self._written = HEADER_SIZE + size
 
