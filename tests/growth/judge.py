@@ -42,7 +42,7 @@ _SIZES: Final = {
     "refjs.core.storage.segment_usage": {"_SEGMENTS": 8},
     "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10},
     "refjs.core.cluster.logs": {"_READY_BYTES": 16 << 10},
-    "refjs.core.replica.erasure": {"_RECORDS": 16},
+    "refjs.core.replica.erasure": {"_PIECE": 1024},
     "refjs.core.cluster.group_bodies": {"_PAGES": 1, "_MOVED": 16},
     "refjs.core.jetstream.api.paging": {"NAMES_PAGE": 16, "LIST_PAGE": 8},
 }

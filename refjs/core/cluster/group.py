@@ -58,9 +58,9 @@ class Group:
         "body_store",
         "catch_up",
         "committed",
-        "confirms_erasure",
         "dropped",
         "erased",
+        "erasure_replies",
         "format_5_end",
         "has_changes",
         "index_at_start",
@@ -137,8 +137,8 @@ class Group:
         """The files of a memory stream, which are on the disk only while the group has other members."""
         self.erased: list[StoredMessage] = []
         """Securely deleted messages whose contents have not yet been erased from the disk."""
-        self.confirms_erasure = False
-        """Whether this server, as the leader, must still reply to the delete request for a message in ``erased``."""
+        self.erasure_replies: list[Callable[[], None]] = []
+        """The callbacks that tell this leader's clients that those messages are overwritten."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
         self.is_damage_logged = False
@@ -246,7 +246,7 @@ class Group:
         snapshot, self.snapshot = self.snapshot, None
         if snapshot is None:
             return None
-        self.state_health, self.erased, self.confirms_erasure = ReplicaHealth.WHOLE, [], False
+        self.state_health, self.erased, self.erasure_replies = ReplicaHealth.WHOLE, [], []
         return snapshot.data
 
     def compact_to_index_snapshot(self, replica: Replica, past_max: int) -> bytes:
@@ -254,7 +254,7 @@ class Group:
 
         Up to ``past_max`` bytes of the replaced entries stay on disk for lagging followers.
         """
-        assert not self.is_paused, "a snapshot needs the state after the last applied entry"
+        assert replica.encoded or not self.is_paused, "a snapshot needs the state after the last applied entry"
         raft, bodies = self.raft, self.stream_body_store
         # A log that starts with a full snapshot would keep a second copy of every message.
         past_max = NO_PAST if bodies.is_unused and self.has_other_voters() else past_max
@@ -460,13 +460,11 @@ class GroupLog(Log[E], Generic[E]):
         return self._group.pop_pending_snapshot()
 
     def erase(self, message: StoredMessage) -> Steps[None]:
-        yield from self.pause.encode_ahead()  # The erasure begins with a snapshot.
-        group = self._group
-        group.erased.append(message)
-        group.confirms_erasure |= group.raft.leads() and self._terms[0][1] == group.raft.term
+        self._group.erased.append(message)  # The erasure needs a snapshot, which follows the batch of entries.
+        yield from ()
 
-    def has_unerased_messages(self) -> bool:
-        return len(self._group.erased) > 0
+    def call_when_erased(self, confirm: Callable[[], None]) -> None:
+        self._group.erasure_replies.append(confirm)
 
     def set_paused(self, *, is_paused: bool) -> None:
         self._group.is_paused = is_paused

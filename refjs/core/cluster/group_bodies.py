@@ -42,7 +42,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import Compression
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.profile import DEFAULT, Profile
-from refjs.core.types.steps import finish
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Seq
 
 _INDEX_MARK: Final = b"\xff" * 10
@@ -191,13 +191,13 @@ class GroupBodies(BodyStore):
             self._to_empty = [number for number, (begin, salt) in layouts.items() if begin and salt in salts]
             self.gives_back |= bool(self._to_empty)
 
-    def finish_secure_erase(self, store: MessageStore) -> None:
+    def finish_secure_erase(self, store: MessageStore) -> Steps[None]:
         """Overwrite the stray records of the last snapshot, and delete all files that may copy them."""
         self._former_checkpoint = ""
         self._remove_old_checkpoints()
         if self._log is not None:
             self._log.remove_damaged_copy()
-        finish(erase_stray_records(store, self.stream_bodies))
+        yield from erase_stray_records(store, self.stream_bodies)
 
     def clone_store_from_snapshot(self, state: bytes, profile: Profile) -> MessageStore:
         """Return a second store with the messages of ``state``, the latest snapshot. Only one of them may change."""
@@ -253,7 +253,7 @@ class GroupBodies(BodyStore):
         """Do the same as ``save_index_snapshot`` for a snapshot from the leader. ``encode`` returns its checkpoint."""
         self.mark_for_erasure([])
         if self.check_room_to_erase(store):
-            self.move_messages_before_erase(store)
+            finish(self.move_messages_before_erase(store))
         self.downloaded = self._save(store, encode, applied)
         return self.downloaded
 
@@ -388,31 +388,30 @@ class GroupBodies(BodyStore):
         disk, self.room_awaited = self._headroom, 0
         if disk is not None and disk.is_low:
             usage = self.segments.usage
-            moved = sum(find_messages_to_move(store, self.segments).values())
+            moved = sum(finish(find_messages_to_move(store, self.segments)).values())
             rewritten = self.segments.max_uncompressed_size([each[0] for each in usage.stray_record_ranges()])
             needed = 2 * (moved + rewritten + self.checkpoint_size)
             disk.refresh_free_space()
             self.room_awaited = needed if needed > disk.free_bytes_including_reserve else 0
         return not self.room_awaited
 
-    def move_messages_before_erase(self, store: MessageStore) -> None:
+    def move_messages_before_erase(self, store: MessageStore) -> Steps[None]:
         """Move all stored messages out of the stray log entries.
 
         The caller must then write a snapshot with ``save_index_snapshot``, and call ``finish_secure_erase``.
         """
-        for seq in find_messages_to_move(store, self.segments):
-            if not compaction.move_body_to_newest_segment(
-                store, seq
-            ):  # The record is damaged, but may still show the message.
-                compaction.replace_unreadable_body(store, seq, None)
+        for seq in (yield from find_messages_to_move(store, self.segments)):
+            if not compaction.move_body_to_newest_segment(store, seq):
+                compaction.replace_unreadable_body(store, seq, None)  # The damaged record may still show the message.
+            yield compaction.MOVE_WORK
         if self._headroom is None or not self._headroom.is_low:
-            compaction.merge_small_segments(store, self.segments.usage)
+            yield from compaction.merge_small_segments(store, self.segments.usage)
 
     def resume_erasure(self, store: MessageStore) -> None:
         """Finish an erasure after restoring a snapshot, unless space is short or messages must still be moved."""
         self.segments.remove_unused()
-        if not find_messages_to_move(store, self.segments) and self.check_room_to_erase(store):
-            self.finish_secure_erase(store)
+        if not finish(find_messages_to_move(store, self.segments)) and self.check_room_to_erase(store):
+            finish(self.finish_secure_erase(store))
 
     def max_secure_delete_rewrite_size(self) -> int:
         return self.stream_bodies.max_secure_delete_rewrite_size()

@@ -7,6 +7,7 @@ replica's lost messages from the other replicas.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
@@ -34,6 +35,7 @@ from refjs.core.storage.body_store import DamagedPage, LostBodyError
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Unreadable
 from refjs.core.types.log_line import Level
+from refjs.core.types.steps import Steps
 
 _SHUTDOWN_MAX: Final = 400
 """The number of streams that get a snapshot at shutdown. Each snapshot waits for about five fsyncs."""
@@ -90,24 +92,27 @@ class GroupCompaction:
         disk, bodies, is_low = self._logs.disk, group.body_store, False
         if bodies is not None and (disk.is_low or bodies.reclaimer is not None):
             is_low = attach_reclaimer_if_needed(disk, group, bodies, jetstream)
-        if group.erased and group.state_health is not ReplicaHealth.BROKEN:
+        if (group.erased and group.state_health is not ReplicaHealth.BROKEN) or self._can_resume_erasure(group):
             self._erase_deleted_messages(group, jetstream)
+        self._transfer_and_maintain(group, jetstream, is_low=is_low)
+
+    def _transfer_and_maintain(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
+        if group.is_paused:
+            return
         if group.work.is_due:
             self._run_transfers_and_repairs(group, jetstream)
-        # While a snapshot is being fetched or waits to be restored, the files no longer belong to the current replica.
-        is_replaced = group.work.download is not None or group.raft.state.restoring is not None
-        if not is_replaced and group.health < ReplicaHealth.BROKEN:
+        if _can_maintain_files(group):
             self._run_storage_maintenance(group, jetstream, is_low=is_low)
 
+    def _can_resume_erasure(self, group: Group) -> bool:
+        bodies = group.body_store
+        if bodies is None or not bodies.segments.usage.is_erasing:
+            return False
+        return bodies.room_awaited <= self._logs.disk.free_bytes_including_reserve and _can_maintain_files(group)
+
     def _run_storage_maintenance(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
-        """Continue an erasure, offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
+        """Offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
         disk, bodies = self._logs.disk, group.body_store
-        if (
-            bodies is not None
-            and bodies.segments.usage.is_erasing
-            and bodies.room_awaited <= disk.free_bytes_including_reserve
-        ):
-            self._erase_deleted_messages(group, jetstream)
         if bodies is not None and bodies.has_obsolete_files:
             bodies.remove_obsolete_files()
         if group.raft.state.snapshot_wanted:
@@ -216,22 +221,30 @@ class GroupCompaction:
         If the disk is too full, the erasure is postponed. A leader that must reply to the request never postpones it.
         """
         erased, group.erased = group.erased, []
-        is_promised, group.confirms_erasure = group.confirms_erasure, False
+        replies, group.erasure_replies = group.erasure_replies, []
         host, body_store = jetstream.local_replica_for_group(group.name), group.body_store
         if host is None or body_store is None:
             return
         store = host.replica.stream.store
         body_store.mark_for_erasure(erased)
-        if not is_promised and not has_room_for_secure_delete(self._logs.disk, group, store):
+        if not replies and not has_room_for_secure_delete(self._logs.disk, group, store):
             if erased:
                 text = "the disk is too full for a secure delete, so the message stays on the disk until space is freed"
                 self._logs.queue_group_log_line(group, Level.WARN, text)
             return
+        # Like an entry, the erasure must not continue after a snapshot from the leader has replaced the files.
+        host.pause.apply(self._erase_stray_records(group, host, replies))
+
+    def _erase_stray_records(self, group: Group, host: StreamHost, replies: list[Callable[[], None]]) -> Steps[None]:
+        body_store, store = group.stream_body_store, host.replica.stream.store
         snapshot_download.drop_unused_snapshots(group)
-        body_store.move_messages_before_erase(store)
+        yield from body_store.move_messages_before_erase(store)
+        yield from host.pause.encode_ahead()
         group.compact_to_index_snapshot(host.replica, NO_PAST)
-        body_store.finish_secure_erase(store)
+        yield from body_store.finish_secure_erase(store)
         self._logs.fetch_missing_bodies(group, host.replica)
+        for reply in replies:
+            reply()
 
     def _compact_log(self, group: Group, jetstream: JetStream, size: int) -> None:
         """Replace the applied log entries with a snapshot.
@@ -246,6 +259,12 @@ class GroupCompaction:
                 self._logs.delete_left_group_markers()
         elif host is not None and group.body_store is not None:
             group.compact_to_index_snapshot(host.replica, size)
+
+
+def _can_maintain_files(group: Group) -> bool:
+    """Return whether the files belong to an intact replica. They do not while a snapshot is fetched or restored."""
+    is_replaced = group.work.download is not None or group.raft.state.restoring is not None
+    return not is_replaced and group.health < ReplicaHealth.BROKEN
 
 
 def _prepare_snapshot(body_store: GroupBodies, host: StreamHost) -> bool:

@@ -8,8 +8,8 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from itertools import pairwise
+from bisect import bisect_left
+from collections.abc import Iterator
 from typing import Final
 
 from refjs.core.replica.stream_bodies import StreamBodies
@@ -21,8 +21,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, sort_in_steps
 
-_RECORDS: Final = 1024
-"""The number of records in use between which one step overwrites the gaps."""
+_PIECE: Final = 64 << 10
 
 
 def mark_for_erasure(bodies: StreamBodies, message: StoredMessage) -> bool:
@@ -61,10 +60,9 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> Steps[None
                     bodies.compress_whole_segment(expanded)
                 expanded = number
             live = yield from _find_live_record_offsets(store, bodies, number)
-            bounds = [first, *live[bisect_right(live, first) : bisect_left(live, last)][_RECORDS::_RECORDS], last]
-            for strays in pairwise(bounds):
+            for strays in _split_range((first, last), segments.first_offset_and_salt(number)[0], live):
                 erase_unused_records_in_range(segments, number, strays, live)
-                yield _RECORDS // 4
+                yield PAGE_WORK
             segments.usage.clear_stray_record_range(number)
     if is_checkpointed:
         segments.remove_unused()
@@ -72,6 +70,15 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> Steps[None
         segments.remove_marked_for_deletion()
     segments.disk.sync_now()
     segments.usage.is_erasing = False
+
+
+def _split_range(strays: tuple[int, int], begin: int, live: list[int]) -> Iterator[tuple[int, int]]:
+    """Yield ``strays`` in pieces that meet at records in use. The checkpoint before ``begin`` stays in one piece."""
+    first, last = strays
+    while (at := bisect_left(live, max(first, begin) + _PIECE)) < len(live) and live[at] < last:
+        yield first, live[at]
+        first = live[at]
+    yield first, last
 
 
 def _find_live_record_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> Steps[list[int]]:

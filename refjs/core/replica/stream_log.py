@@ -13,6 +13,7 @@ sequences for the operator (docs/decisions/0020).
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
@@ -343,6 +344,10 @@ class StreamLog(Log[GroupEntry]):
     def erase(self, message: StoredMessage) -> Steps[None]:
         yield from self._catch_disk_error(self._erase_deleted_messages([message]))
 
+    def call_when_erased(self, confirm: Callable[[], None]) -> None:
+        if self._failure is None and not self._ended:
+            confirm()
+
     def set_paused(self, *, is_paused: bool) -> None:
         self._is_paused = is_paused
         if not is_paused:
@@ -402,7 +407,7 @@ class StreamLog(Log[GroupEntry]):
         self.pause.read(self._catch_disk_error(steps))
 
     def _catch_disk_error(self, steps: Steps[None]) -> Steps[None]:
-        """Run ``steps`` while the log is open. A disk error is raised by the flush that precedes every response."""
+        """Run ``steps`` while the log is open, and leave a disk error to the next flush."""
         try:
             while not self._ended and (work := next(steps, -1)) >= 0:
                 yield work
@@ -538,7 +543,7 @@ class StreamLog(Log[GroupEntry]):
         if needs_checkpoint or not is_simple:
             usage.is_erasing = True
             if not self._headroom.is_low:
-                compaction.merge_small_segments(stream.store, usage)
+                yield from compaction.merge_small_segments(stream.store, usage)
             yield from self._write_checkpoint()
         self._segments.disk.sync_now()
         yield from erase_stray_records(stream.store, self.body_store)
@@ -581,7 +586,7 @@ class StreamLog(Log[GroupEntry]):
         """Write a checkpoint at once. ``is_checkpointed`` needs a second one, which must follow an fsync."""
         if self._segments.next_index != self._checkpoint_index:
             with suppress(LostBodyError):  # Part of the index is damaged, which the next startup reports.
-                compaction.merge_small_segments(self.replica.stream.store, self._segments.usage)
+                finish(compaction.merge_small_segments(self.replica.stream.store, self._segments.usage))
         self.checkpoint()
 
     def _compact_segment(self, most: int) -> None:

@@ -8,6 +8,7 @@ entries through Raft (``cluster.group.GroupLog``). The state machine does not de
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar, final
 
 from refjs.core.storage.cipher import Cipher
@@ -95,12 +96,12 @@ class Log(ABC, Generic[E]):
         return False
 
     def erase(self, message: StoredMessage) -> Steps[None]:
-        """Overwrite a message that the latest entry has removed, before any response is sent (STR-MDEL-001)."""
+        """Overwrite a message that the latest entry has removed, in these steps or soon after them (STR-MDEL-001)."""
         yield from ()
 
-    def has_unerased_messages(self) -> bool:
-        """Return whether a message that was passed to ``erase`` is still to be overwritten in this turn."""
-        return False
+    def call_when_erased(self, confirm: Callable[[], None]) -> None:
+        """Call ``confirm`` after the messages of ``erase`` have been overwritten, and never if that fails."""
+        confirm()
 
     def set_paused(self, *, is_paused: bool) -> None:
         """Stop or continue the log's own use of the state machine, which may be in the middle of an entry."""

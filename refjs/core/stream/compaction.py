@@ -15,10 +15,13 @@ from refjs.core.stream.index_rebuild import body_label
 from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import CHUNK, Steps
 from refjs.core.types.units import Seq
 
 _PAGE_COST: Final = 16
 """The cost of searching or rewriting one index page during compaction, expressed as a number of moved messages."""
+MOVE_WORK: Final = 2
+"""The units of work for moving one message."""
 
 
 def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
@@ -64,10 +67,15 @@ def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) ->
     return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)
 
 
-def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> None:
+def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> Steps[None]:
     """Empty the small segments, if there are enough of them."""
     for segment in usage.segments_to_merge():
-        empty_segment(store, segment)
+        start, most = 0, _PAGE_COST + CHUNK
+        while True:
+            start = empty_segment(store, segment, start, most)
+            yield most * MOVE_WORK
+            if not start:
+                break
 
 
 def move_body_to_newest_segment(store: MessageStore, seq: Seq) -> bool:

@@ -14,6 +14,7 @@ from refjs.core.stream import paging
 from refjs.core.stream.entries import DeleteMessage, Publish
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.profile import DEFAULT
+from refjs.core.types.steps import finish
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
@@ -124,9 +125,9 @@ def test_secure_delete_erases_both_copies_of_a_relocated_message() -> None:
         assert bodies.prepare_snapshot_step(replica)
     replica.apply(DeleteMessage(1, 2, erases=True))
     bodies.mark_for_erasure(replica.erased)
-    bodies.move_messages_before_erase(store)
+    finish(bodies.move_messages_before_erase(store))
     bodies.save_index_snapshot(replica)
-    bodies.finish_secure_erase(store)
+    finish(bodies.finish_secure_erase(store))
     assert not [name for name in disk.list("") if b"secret" in disk.read(name)]
 
 

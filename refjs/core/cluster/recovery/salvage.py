@@ -17,6 +17,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.steps import finish
 from refjs.core.types.units import Seq
 
 
@@ -69,7 +70,7 @@ def apply_readable_entries(
         replica.stream.lost_totals.seqs.clear()
     if replica.erased or bodies.segments.usage.is_erasing:
         bodies.mark_for_erasure(replica.erased)
-        bodies.move_messages_before_erase(replica.stream.store)
+        finish(bodies.move_messages_before_erase(replica.stream.store))
     group.work.lost = replica.stream.lost
     return Salvaged(bodies.save_index_snapshot(replica), _describe_lost_messages(sorted(replica.stream.lost)))
 

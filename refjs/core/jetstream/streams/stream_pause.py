@@ -104,8 +104,7 @@ class StreamPause(LogPause):
         host = self._host
         if self.is_on:
             self.defer(partial(self.read, steps))
-        # A restore expects each part to be applied at once, and a reply must not overtake its secure delete.
-        elif not host.replica.revision or host.log.has_unerased_messages():
+        elif not host.replica.revision:  # A restore expects each part to be applied at once.
             finish(steps)
         else:
             self.is_on, self._steps, self.applies = True, steps, applies
