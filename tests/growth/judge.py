@@ -40,7 +40,7 @@ _SIZES: Final = {
         "_DELETED_MAX": 4,
     },
     "refjs.core.storage.segment_usage": {"_SEGMENTS": 8},
-    "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10},
+    "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10, "_BACKLOG_FULL": 256 << 10},
     "refjs.core.cluster.logs": {"_READY_BYTES": 16 << 10},
     "refjs.core.replica.erasure": {"_PIECE": 1024},
     "refjs.core.cluster.group_bodies": {"_PAGES": 1, "_MOVED": 16},

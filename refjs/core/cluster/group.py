@@ -464,7 +464,10 @@ class GroupLog(Log[E], Generic[E]):
         yield from ()
 
     def call_when_erased(self, confirm: Callable[[], None]) -> None:
-        self._group.erasure_replies.append(confirm)
+        if self._group.erased:
+            self._group.erasure_replies.append(confirm)
+        else:
+            confirm()
 
     def set_paused(self, *, is_paused: bool) -> None:
         self._group.is_paused = is_paused

@@ -20,6 +20,8 @@ from refjs.core.types.units import Seq
 
 _PAGE_COST: Final = 16
 """The cost of searching or rewriting one index page during compaction, expressed as a number of moved messages."""
+_BYTES_PER_MOVE: Final = 8 << 10
+"""A large message counts as one more moved message for each of these bytes."""
 MOVE_WORK: Final = 2
 """The units of work for moving one message."""
 
@@ -61,7 +63,7 @@ def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) ->
                 continue
             if most <= 0:
                 return seq
-            most -= 1
+            most -= 1 + store.get_existing_message(seq).size // _BYTES_PER_MOVE
             move_body_to_newest_segment(store, seq)
         pages.tighten_segment_bounds(number)
     return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)

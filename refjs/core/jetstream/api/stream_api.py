@@ -401,11 +401,7 @@ class StreamApi:
         def answer(outcome: GroupOutcome) -> None:
             config = host.replica.stream.config
             if not isinstance(outcome, Refused):
-                confirm = partial(request.answer, answers.success(request.kind))
-                if asked.no_erase:
-                    confirm()
-                else:
-                    host.log.call_when_erased(confirm)
+                host.log.call_when_erased(partial(request.answer, answers.success(request.kind)))
             elif config.sealed or config.deny_delete:
                 request.reply_with_error(outcome.error)
             # If the message store fails to delete the message, the API statistics do not count an error (STR-API-016).
