@@ -39,7 +39,7 @@ _SIZES: Final = {
         "_MOVED_MAX": 16,
         "_DELETED_MAX": 4,
     },
-    "refjs.core.storage.segment_usage": {"_SEGMENTS": 8},
+    "refjs.core.storage.segment_usage": {"_SEGMENTS": 8, "_SIZE_MAX": 128 << 10},
     "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10, "_BACKLOG_FULL": 256 << 10},
     "refjs.core.cluster.logs": {"_READY_BYTES": 16 << 10},
     "refjs.core.replica.erasure": {"_PIECE": 1024},

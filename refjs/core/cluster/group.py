@@ -178,10 +178,11 @@ class Group:
         return 2 * self.work.backlog_bytes > _BACKLOG_FULL and self.raft.leads() and not self.dropped
 
     def has_long_unapplied_tail(self) -> bool:
-        """Return whether a compaction would mainly copy entries to the next log file, and so should wait."""
+        """Return whether a compaction would copy too many entries to the next log file, and so should wait."""
         state = self.raft.state
         tail = state.store.size_after(state.applied)
-        return tail > _BACKLOG_FULL // 4 and (_APPLIED_PER_COPIED + 1) * tail > state.store.entries_size
+        is_large_share = (_APPLIED_PER_COPIED + 1) * tail > state.store.entries_size
+        return tail > (_BACKLOG_FULL // 4 if is_large_share else _BACKLOG_FULL)
 
     def mark_damaged(self, damage: ReplicaHealth) -> bool:
         """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
