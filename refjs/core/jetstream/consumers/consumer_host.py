@@ -56,7 +56,6 @@ from refjs.core.jetstream.consumers.sent_deliveries import SentDeliveries, needs
 from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica
-from refjs.core.storage.body_store import LostBodyError
 from refjs.core.stream.search import PAGE_WORK
 from refjs.core.types.config import AckPolicy, ReplayPolicy
 from refjs.core.types.message import LostMessage, Message, StoredMessage
@@ -139,10 +138,6 @@ class StreamGroup(ABC):
     @abstractmethod
     def delete_consumer(self, name: str, answer: acks.Answer) -> None:
         """Propose the deletion of a consumer and of the messages that are retained only for that consumer."""
-
-    @abstractmethod
-    def try_replace_damaged_index(self, error: LostBodyError) -> bool:
-        """Report that an index page cannot be read. Return whether the index is replaced without a restart."""
 
     @abstractmethod
     def remove_unreadable_message(self, loss: LostMessage) -> None:
@@ -500,13 +495,7 @@ class ConsumerHost(Worker):
             self._idle.note_interest(self.engine.now, heard=self.service.active())
         if self._in_flight is None:
             self._propose_advance_time_if_due()
-            try:
-                decision = self._plan_deliveries()
-            except LostBodyError as error:
-                if not self.group.try_replace_damaged_index(error):
-                    raise
-                return
-            self._propose_deliveries(decision)
+            self._propose_deliveries(self._plan_deliveries())
         self._set_timer()
 
     def _wake_after_gate(self) -> None:

@@ -78,7 +78,6 @@ from refjs.core.replica.outcomes import (
     list_rollup_purges,
 )
 from refjs.core.replica.replica import Replica
-from refjs.core.storage.body_store import LostBodyError
 from refjs.core.stream import copying, counter
 from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import (
@@ -482,9 +481,6 @@ class StreamHost(ServedStream):
         if not is_requested and not self._sources.take_over_lost_copy(loss):
             self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
             self.propose(MessageLost(loss.seq, self.timestamp(), rules=self.engine.cluster_view.rules))
-
-    def try_replace_damaged_index(self, error: LostBodyError) -> bool:
-        return self.engine.logs.replaces_index(self.assignment, str(error))
 
     def resume_after_unreadable_message(self) -> None:
         """Continue the deliveries and schedules that waited for an unreadable message."""
