@@ -19,14 +19,15 @@ def find_deadline(queue: PullQueue) -> int:
     return queue.idle_since + threshold if threshold > 0 else 0
 
 
-def check(queue: PullQueue, now: int) -> bool:
-    """Return whether the consumer must be deleted now, and restart its idle time if it is in use (CON-INA-001).
-
-    The server looks for a waiting request only when one of the consumer's timers fires.
-    """
-    consumer = queue.consumer
+def note_waiting_client(queue: PullQueue, now: int) -> None:
+    """Restart the idle time if a client is waiting. The server looks only when one of the consumer's timers is due."""
     if queue.has_client() and now in (find_deadline(queue), *queue.deadlines()):
         queue.idle_since = now
+
+
+def check(queue: PullQueue, now: int) -> bool:
+    """Return whether the consumer must be deleted now, because nobody has used it (CON-INA-001)."""
+    consumer = queue.consumer
     # A client may still be working on a pulled message, so the consumer is not idle before the last ack wait ends. A
     # message that is due for redelivery gives the client one more ack wait to ask for it.
     if 0 < find_deadline(queue) <= now and not consumer.config.deliver_subject:

@@ -465,6 +465,8 @@ class JetStream:
 
     def fire_timers(self) -> None:
         """Fire every timer that is due by ``now``. Messages expire first, and then each consumer's timers fire."""
+        for queue in self.queues.values():  # An ack wait is due even if its message expires at the same time.
+            inactivity.note_waiting_client(queue, self.now)
         self.stream.expire(self.now)
         self._fire_schedules()
         for reader in [reader for reader, deadline in self.idle_readers.items() if deadline <= self.now]:

@@ -449,6 +449,14 @@ def test_core_and_reference_agree_on_a_trace_that_a_search_found(name: str) -> N
     assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
 
 
+@pytest.mark.req("CON-INA-001")
+def test_waiting_request_restarts_the_idle_time_if_an_ack_wait_ends_as_its_message_expires() -> None:
+    """The consumer's timer is due, although the expiry has just removed its reason."""
+    found = read(Path(__file__).with_name("found") / "reference-ack-wait-at-expiry-with-waiting-request.json")
+    comparison = Comparison(found)
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
+
+
 @pytest.mark.req("STR-DIR-004", "STR-DIR-008")
 def test_direct_get_of_a_last_message_with_a_negative_batch_is_no_conflict() -> None:
     """Only a positive batch conflicts with ``last_by_subj``."""
