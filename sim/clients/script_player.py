@@ -230,8 +230,9 @@ class ScriptPlayer:
             baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks
         )
         if pair.restarts and not (script.is_recorded and self._is_standalone):
+            # The simulated latency adds to a timer's shift, so each of them gets half of the tolerance.
             for find_shift in (first_expiry_timer_shift_time, first_inactivity_timer_shift_time):
-                until = min(until, find_shift(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
+                until = min(until, find_shift(baseline, pair.faulted, min(self._tolerance // 2, TOLERANCE)))
         if is_allowed_difference(pair.faulted, found, is_recorded=known is not None):
             until = min(until, found.at)
         if until <= found.at:
