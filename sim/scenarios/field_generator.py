@@ -14,10 +14,13 @@ from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_or
 import msgspec
 
 from refjs.core.types.rng import Rng
-from sim.faults import LEADER, Fate, Fault, HandOver
+from sim.cluster.long_work import LONG_WORK_CUES
+from sim.faults import LEADER, Cue, Fate, Fault, HandOver
 
 ELECTION_MS: Final = 600, 2_000
 """The approximate time range that a cluster with shortened timeouts needs to replace a lost leader."""
+CUES_OF_ANY_PLAN: Final = tuple(cue for cue in Cue if cue not in LONG_WORK_CUES)
+"""The other cues need the workload of ``long_operations``."""
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -127,6 +130,7 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "client": lambda rng, scope: pick_one(rng, scope.clients),
     "stream": lambda rng, scope: pick_one(rng, scope.streams),
     "writes": lambda rng, _scope: random_log_uniform(rng, pick_one(rng, (4, 60))),
+    "cue": _make_choice_generator(*CUES_OF_ANY_PLAN),
     "fate": _make_choice_generator(*Fate, Fate.TORN),
     "by_ms": lambda rng, _scope: rng.between(-5_000, 5_000),
     "drift_ppm": lambda rng, _scope: rng.between(-300_000, 300_000),

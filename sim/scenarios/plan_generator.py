@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
-from sim.cluster.long_work import LONG_WORK_CUES
 from sim.faults import (
     Ambush,
     Blow,
@@ -62,6 +61,7 @@ from sim.plans.actions import (
 )
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import (
+    CUES_OF_ANY_PLAN,
     ELECTION_MS,
     CannotGenerateError,
     Scope,
@@ -134,8 +134,6 @@ _DURATIONS: Final = ("retention", "storage")
 _FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind is not Upgrade)
 _OF_DISKS: Final = (Cue.STARTS, Cue.SYNCS, Cue.CREATES_A_FILE, Cue.REPLACES_A_FILE, Cue.REMOVES_A_FILE)
 _OF_SNAPSHOTS: Final = (Cue.SENDS_A_SNAPSHOT, Cue.HOLDS_PART_OF_A_SNAPSHOT, Cue.INSTALLS_A_SNAPSHOT)
-_IN_ANY_PLAN: Final = tuple(cue for cue in Cue if cue not in LONG_WORK_CUES)
-"""The other cues need the workload of ``long_operations``."""
 _BLOWS: Final = (Blow.KILL, Blow.POWER_FAILURE, Blow.PARTITION, Blow.PAUSE, Blow.POWER_FAILURE)
 _OF_ELECTIONS: Final = (Cue.CAMPAIGNS, Cue.VOTES, Cue.WINS, Cue.CUTS_ITS_LOG, Cue.REJECTS_ENTRIES)
 
@@ -296,7 +294,7 @@ def _add_cluster_power_failure(rng: Rng, plan: Plan) -> Plan:
 def with_event_triggered_fault(rng: Rng, plan: Plan, from_ms: int) -> Plan:
     """Add an event-triggered fault (``Ambush``) to the plan, along with faults that provoke the event."""
     setup = plan.setup or Setup()
-    in_cluster = (*_IN_ANY_PLAN, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS)
+    in_cluster = (*CUES_OF_ANY_PLAN, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS)
     cue = pick_one(rng, _OF_DISKS if setup.servers == 1 else in_cluster)
     at = rng.between(from_ms + 100, max(from_ms + 100, plan.heal_ms - 2_000))
     blow = Blow.POWER_FAILURE if setup.servers == 1 else pick_one(rng, _BLOWS)

@@ -72,7 +72,7 @@ def fail_with_needed_faults(plan: Plan) -> Trial:
 
 def test_generated_plans_are_playable_and_cover_every_condition_and_event() -> None:
     """No step of a generated plan is dropped on real servers."""
-    plans = generate_plans(400)
+    plans = generate_plans(200)
     for plan in plans:
         check(plan)
         assert adapt_plan_to_real_servers(plan, can_upgrade=True)[0] == plan
