@@ -99,8 +99,7 @@ def shrink_plan(plan: Plan) -> Execution:
 
 def fuzzable_scenarios() -> list[str]:
     """Return the scenarios that can be fuzzed. Those with shrunk sizes cannot run on a build compiled with mypyc."""
-    shrunk = {name for name in SHARES if name.endswith("_small") or name.startswith("long_operations")}
-    return [name for name in SHARES if not (COMPILED and name in shrunk)]
+    return [name for name in SHARES if not (COMPILED and scenario_named(name).has_small_sizes)]
 
 
 def generate_plans(

@@ -176,7 +176,9 @@ def with_small_thresholds(scenario: Scenario) -> Scenario:
     With tiny thresholds, a few dozen messages exercise code paths that normally need millions of messages.
     """
     question = f"Does `{scenario.name}` pass if pages, segments and incremental steps hold only a few messages each?"
-    return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=_small_and_judged)
+    return dataclasses.replace(
+        scenario, name=f"{scenario.name}_small", question=question, within=_small_and_judged, has_small_sizes=True
+    )
 
 
 @contextmanager

@@ -55,6 +55,7 @@ def long_operations() -> Scenario:
         _generate_plan,
         properties=properties_except(SHORT_RUN),
         within=_small_and_judged,
+        has_small_sizes=True,
     )
 
 
@@ -69,6 +70,7 @@ def long_operations_standalone() -> Scenario:
         setup=Setup(servers=1),
         properties=properties_except(STANDALONE),
         within=_small_and_judged,
+        has_small_sizes=True,
     )
 
 

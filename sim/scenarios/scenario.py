@@ -97,6 +97,8 @@ class Scenario:
     """The properties that are not checked if the plan's faults go beyond the durability guarantee."""
     rehearsal: Callable[[], Run] | None = None
     """Returns the first run of a user's application, which has no faults."""
+    has_small_sizes: bool = False
+    """Whether ``within`` shrinks the thresholds of the core, which a compiled core does not allow."""
 
 
 @final
