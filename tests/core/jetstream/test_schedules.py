@@ -144,6 +144,21 @@ def test_cron_schedule_follows_daylight_saving_changes() -> None:
     assert nights == ["2024-10-27T00:30:00Z", "2024-10-27T01:30:00Z", "2024-10-28T01:30:00Z"]
 
 
+@pytest.mark.req("STR-SCH-005")
+def test_schedule_waits_while_its_leader_does_not_know_its_time_zone() -> None:
+    """It does not fire at the same hour in UTC. The server logs an error, and a server that knows the zone goes on."""
+    disk, known = MemoryDisk(), ExternalServices(zones=Springtime())
+    _schedule(_client(VirtualServer(now=START, disk=disk, outside=known)), "@daily", "Here")
+    server = VirtualServer(now=START, disk=disk)
+    server.advance(25 * HOUR)
+    assert _fired(_client(server)) == []
+    assert [line for line in server.log if 'does not know the time zone "Here"' in line.text]
+
+    server = VirtualServer(now=server.now, disk=disk, outside=known)
+    server.advance(SECOND)
+    assert len(_fired(_client(server))) == 1
+
+
 @pytest.mark.req("STR-SCH-002")
 def test_unknown_time_zone_is_rejected() -> None:
     """The leader looks up the time zone, and rejects an unknown one as nats-server does."""

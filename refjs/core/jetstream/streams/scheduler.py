@@ -28,6 +28,7 @@ from refjs.core.stream.schedules import (
 )
 from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
+from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.rules_level import ORIGINAL_RULES
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
@@ -85,10 +86,11 @@ class Scheduler:
         An empty time zone name is invalid on every server, so all replicas reject the message even if their time zone
         databases differ.
         """
+        return replace_value(block, ZONE, b"") if self._has_unknown_time_zone(block) else block
+
+    def _has_unknown_time_zone(self, block: bytes) -> bool:
         zone = time_zone_name(block) if has_header(block, ZONE) else ""
-        if not zone or self._engine.zones.offset(zone, self._engine.now) is not None:
-            return block
-        return replace_value(block, ZONE, b"")
+        return zone != "" and self._engine.zones.offset(zone, self._engine.now) is None
 
     def stop_serving(self) -> None:
         """Stop firing schedules and cancel the timer."""
@@ -114,13 +116,17 @@ class Scheduler:
         pattern, offset = pattern_from_headers(block), self._build_utc_offset_function(block)
         if pattern is None:
             return
+        if self._has_unknown_time_zone(block):
+            text = f'JetStream stream "{self._stream.config.name}" has schedules that do not fire, because this server'
+            self._engine.log_rate_limited(Level.ERROR, f'{text} does not know the time zone "{time_zone_name(block)}"')
+            return
         fired = self._stream.schedules.fired[message.seq]
         due = pattern.next_firing_time(fired, offset) if fired else pattern.first_firing_time(message.ts, offset)
         if due is not None:
             heappush(self._due, (due, message.seq))
 
     def _build_utc_offset_function(self, block: bytes) -> Offset:
-        """Return the UTC offset function for a schedule's time zone, using UTC if the zone is no longer known."""
+        """Return the UTC offset function for a schedule's time zone."""
         zone, zones = time_zone_name(block), self._engine.zones
         return lambda time: (zones.offset(zone, time) or 0) if zone else 0
 
