@@ -20,6 +20,7 @@ from refjs.core.jetstream.api import leader_info, stream_api
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams.direct_get import DirectGet
+from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import (
     Adopt,
@@ -92,6 +93,12 @@ class SteppedRemovals:
     def on_lead(self, host: StreamHost) -> None:
         """Begin a term. A new leader must treat everything that has expired by now as gone."""
         self._terms[host] = _Term(host)
+
+    def on_expiry_start(self, timer: ExpiryTimer) -> None:
+        """Take the time of a leader's first expiry check, which follows the turns in which it starts its consumers."""
+        for host, term in self._terms.items():
+            if host.expiry is timer:
+                term.proposed = (host.engine.now, host.replica.stream.store.last_seq)
 
     def on_propose(self, host: StreamHost, entry: object, *_answer: object) -> None:
         """Take an ``Expire`` entry for a new check, unless the previous check has left messages or has its time."""
@@ -230,6 +237,7 @@ def judge_stepped_removals() -> Iterator[SteppedRemovals]:
 
     with ExitStack() as stack:
         stack.enter_context(call_first(StreamHost, "_start_serving", judge.on_lead))
+        stack.enter_context(call_first(ExpiryTimer, "start", judge.on_expiry_start))
         stack.enter_context(call_first(StreamHost, "propose", judge.on_propose))
         stack.enter_context(call_first(StreamHost, "_on_entry_applied", judge.on_applied))
         stack.enter_context(call_first(stream_api, "select_in_steps", on_get))
