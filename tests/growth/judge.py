@@ -28,7 +28,7 @@ _SIZES: Final = {
     "refjs.core.stream.store": {"CACHED_MAX": 64, "CACHED_BYTES_MAX": 2 * BODY_SIZE},
     "refjs.core.stream.paging": {"_KEPT": 48, "_SPILLED_PER_STEP": 16},
     "refjs.core.stream.incremental_state": {"_FREED_AT_ONCE": 64},
-    "refjs.core.stream.compaction": {"_PAGE_COST": 1},
+    "refjs.core.stream.compaction": {"_PAGE_COST": 1, "CHUNK": 16},
     "refjs.core.stream.encoded_ids": {"_BLOCK": 32},
     "refjs.core.types.steps": {"_RUN": 64, "_SAMPLED": 8},
     "refjs.core.storage.read_cache": {"_WINDOWS_MAX": 2, "_NEAR": 1024, "_AHEAD": 4096},
@@ -43,7 +43,7 @@ _SIZES: Final = {
     "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10, "_BACKLOG_FULL": 256 << 10},
     "refjs.core.cluster.logs": {"_READY_BYTES": 16 << 10},
     "refjs.core.replica.erasure": {"_PIECE": 1024},
-    "refjs.core.cluster.group_bodies": {"_PAGES": 1, "_MOVED": 16},
+    "refjs.core.cluster.group_bodies": {"_PAGES": 1, "_MOVED": 16, "_GATHERED_MAX": 64 << 10},
     "refjs.core.jetstream.api.paging": {"NAMES_PAGE": 16, "LIST_PAGE": 8},
 }
 """The sizes of the storage and of the API's pages, which must be well below ``SIZE``."""

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final
@@ -20,6 +20,7 @@ from refjs.core.engine.events import Send
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.timers import FAR
 from refjs.core.engine.turn import TurnLimits
+from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import Nanos
 from tests.support.cluster_net import ClusterNet
 
@@ -63,7 +64,16 @@ class Servers(ClusterNet):
         self.profiled_turn = 0
         self.profile: Counter[str] = Counter()
         """The lines that each function has run in the turn with the number ``profiled_turn``."""
+        self._spare = 0
+        """The bytes that the files have reserved beyond their contents in this turn. A real disk needs no memory."""
         super().__init__(count, turn=limits, compact_entries=compact_entries, retain_entries=compact_entries // 8)
+        for disk in self.disks.values():
+            disk.append = partial(self._append_to_file, disk)  # type: ignore[method-assign]
+
+    def _append_to_file(self, disk: MemoryDisk, name: str, data: bytes) -> None:
+        before = sys.getsizeof(disk._files.get(name))
+        MemoryDisk.append(disk, name, data)
+        self._spare += max(sys.getsizeof(disk._files[name]) - before - len(data), 0)
 
     def _create_node(self, name: str) -> Any:  # noqa: ANN401 - a node or a broker
         if len(self.names) > 1:
@@ -101,9 +111,9 @@ class Servers(ClusterNet):
     def _measure_turn(self, cost: Cost, name: str, event: NodeEvent) -> list[NodeEffect]:
         self._counter.cache_clear()
         tracemalloc.reset_peak()
-        before = tracemalloc.get_traced_memory()[0]
+        before, self._spare = tracemalloc.get_traced_memory()[0], 0
         effects = self._trace_turn(name, event, self._counter)
-        cost.memory = max(cost.memory, tracemalloc.get_traced_memory()[1] - before)
+        cost.memory = max(cost.memory, tracemalloc.get_traced_memory()[1] - before - self._spare)
         work = self._counter.cache_info().misses
         cost.total += work
         if work > cost.longest:

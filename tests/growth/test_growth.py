@@ -20,7 +20,14 @@ pytestmark = [
 _FORMER_FAULTS: Final = {
     Setup("bytes"): ["pull, everything", "direct get, batch"],
     Setup("pending", retention="interest"): ["consumer delete", "ack all"],
-    Setup("subjects"): ["consumer create, last_per_subject", "stream info, some subjects", "checkpoint"],
+    Setup("subjects"): [
+        "consumer create, last_per_subject",
+        "stream info, some subjects",
+        "checkpoint",
+        "message erase",
+        "publish, atomic batch with an expected wildcard",
+    ],
+    Setup("tail", replicas=3): ["checkpoint"],
     Setup("messages", replicas=3): ["publish, rollup all"],
 }
 
