@@ -404,15 +404,6 @@ class Router:
         self.posts.clear()
         self.fsyncs.discard_held()
 
-    def discard_api_responses(self, account: Account, kind: bytes) -> None:
-        """Discard the queued JetStream API responses of the type ``kind`` in ``account``."""
-        start = b'{"type":"io.nats.jetstream.api.v1.%b"' % kind
-        self.posts = [
-            (owner, post, stream)
-            for owner, post, stream in self.posts
-            if owner is not account or not (isinstance(post, Message) and post.body.startswith(start))
-        ]
-
     def defer_proposal(self, propose: Callable[[], None]) -> None:
         """Store the callback ``propose``, so that a log entry can be proposed later as part of a batch.
 

@@ -177,8 +177,6 @@ class StreamHost(ServedStream):
 
     def close_log(self, read_error: str) -> None:
         """Discard the replica in memory, which a read error may have left half changed. May raise ``DiskError``."""
-        # A secure delete is answered before its message is erased, and the erasure may be what has failed.
-        self.engine.router.discard_api_responses(self.account, b"stream_msg_delete_response")
         self.pause.cancel()
         self.engine.logs.close_group(self.assignment)
         stream, self.log = self.replica.stream, build_unreadable_log(read_error)
