@@ -42,7 +42,6 @@ from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
-from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
 from refjs.conform.levels import Level, level_of_vector
 from refjs.conform.limits import MAX_JOBS, bounded_int_parser
 from refjs.conform.link import TargetError
@@ -72,6 +71,7 @@ from refjs.core.types.units import HOUR, SECOND
 from refjs.support import vocabulary
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import SubParsers, add_command, group_commands
+from refjs.support.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.vocabulary import STANDARD_OUTPUT, Options, write_json
 

@@ -14,7 +14,6 @@ from typing import Final, TypeAlias, final
 
 from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.corpus import Entry, Profile, profile_from_info, reason_to_skip
-from refjs.conform.internal_error import InternalError, catch_and_record_errors
 from refjs.conform.interpreter import CLOSED, Failure, VectorRun
 from refjs.conform.leftovers import delete_leftover_streams
 from refjs.conform.levels import configures_authentication, needs_global_subjects
@@ -27,6 +26,7 @@ from refjs.conform.timeouts import TimeoutTracker, truncate_before_failure
 from refjs.conform.vector import Need, Request, Vector, VectorError
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import Nanos
+from refjs.support.internal_error import InternalError, catch_and_record_errors
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform import corpus
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, Entry, Profile
-from refjs.conform.internal_error import InternalError
 from refjs.conform.interpreter import CLOSED
 from refjs.conform.levels import BASICS, Level, highest_level, level_of_vector, levels_needed_by_vector
 from refjs.conform.owned.server_pool import NO_SETTING, ServerPool
@@ -22,6 +21,7 @@ from refjs.conform.run import BLOCKED, NO_LEVEL, LinkFactory, Outcome, Report, V
 from refjs.conform.selection import SUBSCRIPTIONS, Selection
 from refjs.conform.vector import Expect, Pub, Recv, Request, Vector
 from refjs.core.lazy_dataclass import dataclass
+from refjs.support.internal_error import InternalError
 
 _RAW_DELIVERY: Final = re.compile(r"^H?MSG ", re.MULTILINE)
 _RAW_REPLY: Final = re.compile(r"^(?:MSG(?: \S+){4}|HMSG(?: \S+){5})\r$", re.MULTILINE)

@@ -24,7 +24,6 @@ from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped, Untried
 from refjs.conform.inprocess import EPOCH, BrokerLink, new_broker
-from refjs.conform.internal_error import INTERNAL_ERROR, InternalError
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.report import truncate_rule_text
@@ -35,6 +34,7 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.core.types.profile import DEFAULT
+from refjs.support.internal_error import INTERNAL_ERROR, InternalError
 from refjs.testing import InProcessServer
 from tests.conform import evening_server
 from tests.conform.foreign import HARMFUL, HARMLESS, Proxy

@@ -17,7 +17,6 @@ from refjs.conform.flags import (
 )
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.internal_error import InternalError
 from refjs.conform.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
 from refjs.conform.link import TargetError
 from refjs.conform.report import format_count_with_noun
@@ -33,6 +32,7 @@ from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
 from refjs.support import vocabulary
 from refjs.support.help_text import SubParsers, add_command
+from refjs.support.internal_error import InternalError
 from refjs.support.terminal import Progress
 
 _ABOUT: Final = (

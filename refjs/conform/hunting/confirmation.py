@@ -13,7 +13,6 @@ from refjs.conform.access import url_with_port_placeholder
 from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
-from refjs.conform.internal_error import catch_and_record_errors
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
@@ -23,6 +22,7 @@ from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import reproduce_call_argument
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.traces.trace import has_restarts, needs_cluster
+from refjs.support.internal_error import catch_and_record_errors
 
 _OWN_SERVERS: Final = 6
 """The number of reproductions that run at the same time if each one starts its own server. They mostly wait."""

@@ -34,7 +34,6 @@ from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, S
 from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import Operated, run_vectors_for_verdicts, split_into_sample_and_rest
-from refjs.conform.internal_error import InternalError, catch_and_record_errors
 from refjs.conform.levels import Level, needs_global_subjects
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
@@ -50,6 +49,7 @@ from refjs.conform.selection import Selection
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
+from refjs.support.internal_error import InternalError, catch_and_record_errors
 
 _SPAWN: Final = get_context("spawn")
 _LEAST: Final = 5.0

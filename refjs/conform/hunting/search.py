@@ -25,7 +25,6 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import BATCH, STANDALONE, Need, Part, RandomCases, build_generated_cases
 from refjs.conform.hunting.triage import Dropped, Triage
-from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.report import format_count_with_noun
@@ -36,6 +35,7 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, setups_of
 from refjs.core.types.profile import profile
+from refjs.support.internal_error import InternalError
 
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""

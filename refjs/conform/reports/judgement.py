@@ -11,7 +11,6 @@ from msgspec import structs
 
 from refjs.conform import report
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
 from refjs.conform.levels import Level
 from refjs.conform.owned.server import HUNG
 from refjs.conform.redaction import Secrets, redact_command, redacted_target_name
@@ -22,6 +21,7 @@ from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by
 from refjs.conform.reports.results import Results
 from refjs.conform.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
+from refjs.support.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
 
 Confirm: TypeAlias = Callable[[Sequence[Deviation], Results], Sequence[Deviation]]
 """A function that runs the reproductions of findings, and returns the findings with ``reproduced`` set."""

@@ -13,7 +13,6 @@ from rich.console import Console
 from refjs.conform import report
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import START_HELP, write_markdown_and_badge
-from refjs.conform.internal_error import catch_and_record_errors
 from refjs.conform.matching import Json
 from refjs.conform.redaction import Secrets, redacted_target_name
 from refjs.conform.reports import baseline
@@ -29,6 +28,7 @@ from refjs.conform.reports.terminal import list_details, print_findings
 from refjs.conform.run import Outcome, Verdict
 from refjs.core.types.profile import DEFAULT, profile
 from refjs.core.types.units import SECOND
+from refjs.support.internal_error import catch_and_record_errors
 from refjs.support.terminal import Progress, escape_control_chars
 from refjs.support.vocabulary import Options, add_json_or_file_option, add_start_option, write_json
 

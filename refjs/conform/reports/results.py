@@ -6,12 +6,12 @@ from dataclasses import field
 from typing import final
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.internal_error import InternalError
 from refjs.conform.redaction import Secrets
 from refjs.conform.releases import reference_release_for
 from refjs.conform.reports.coverage import Searched
 from refjs.conform.run import Report
 from refjs.core.lazy_dataclass import dataclass
+from refjs.support.internal_error import InternalError
 
 
 @final
