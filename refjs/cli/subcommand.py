@@ -7,9 +7,8 @@ import sys
 from contextlib import redirect_stderr
 from io import StringIO, TextIOWrapper
 from types import ModuleType
-from typing import Final
 
-WRONG_USAGE: Final = 2
+from refjs.support.exit_codes import Exit
 
 
 def run(module: ModuleType, words: list[str]) -> int:
@@ -29,9 +28,9 @@ def run(module: ModuleType, words: list[str]) -> int:
         with redirect_stderr(complaint):
             parsed, unknown = parser.parse_known_args(words)
     except SystemExit as ended:  # argparse has already printed the error or the help text.
-        if ended.code == WRONG_USAGE:
-            return report(words, complaint.getvalue().rpartition(": error: ")[2].strip()) or WRONG_USAGE
-        return ended.code if isinstance(ended.code, int) else WRONG_USAGE
+        if ended.code == Exit.INVALID:
+            return report(words, complaint.getvalue().rpartition(": error: ")[2].strip()) or Exit.INVALID
+        return ended.code if isinstance(ended.code, int) else Exit.INVALID
     finally:
         sys.stderr.write(complaint.getvalue())
     # For an unknown argument, argparse would print the usage of ``refjs`` instead of the usage of the subcommand.
@@ -41,5 +40,5 @@ def run(module: ModuleType, words: list[str]) -> int:
         sys.stderr.write(
             f"{command}: unrecognized arguments: {' '.join(unknown)}; run {command} --help to list the options\n"
         )
-        return report(words, f"an argument is unknown; run {command} --help to list the options") or WRONG_USAGE
+        return report(words, f"an argument is unknown; run {command} --help to list the options") or Exit.INVALID
     return int(module.run(parsed))

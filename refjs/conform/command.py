@@ -70,15 +70,12 @@ from refjs.core.types.profile import profile as profile_of_release
 from refjs.core.types.units import HOUR, SECOND
 from refjs.support import vocabulary
 from refjs.support.durations import parse_duration_with_days
+from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command, group_commands
-from refjs.support.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
+from refjs.support.internal_error import InternalError, catch_and_record_errors
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.vocabulary import STANDARD_OUTPUT, Options, write_json
 
-MET: Final = 0
-NOT_MET: Final = 1
-WRONG_USAGE: Final = 2
-UNREACHABLE: Final = 3
 _JOBS: Final = 24
 
 _TASKS: Final = {
@@ -87,14 +84,14 @@ _TASKS: Final = {
     "test a client library": ("client",),
     "work with vector files": ("export", "validate"),
 }
-_INTERRUPTED: Final = {130: "interrupted; no report is written"}
+_INTERRUPTED: Final = {Exit.INTERRUPTED: "interrupted; no report is written"}
 _RUN_EXIT_CODES: Final = {
-    MET: "passed: every vector passed, was skipped or is excused by the baseline",
-    NOT_MET: "failed: a vector failed, or the server lacks a level that --level names",
+    Exit.PASSED: "passed: every vector passed, was skipped or is excused by the baseline",
+    Exit.FAILED: "failed: a vector failed, or the server lacks a level that --level names",
     **SERVER_EXIT_CODES,
-    INTERNAL_ERROR: "refjs had an internal error; the reports hold the results so far",
-    6: "inconclusive: no vector failed, but too few could run",
-    130: "interrupted by Ctrl-C or SIGTERM; no report is written",
+    Exit.INTERNAL_ERROR: "refjs had an internal error; the reports hold the results so far",
+    Exit.INCONCLUSIVE: "inconclusive: no vector failed, but too few could run",
+    Exit.INTERRUPTED: "interrupted by Ctrl-C or SIGTERM; no report is written",
 }
 _RUN_EXAMPLES: Final = (
     "conform run -s nats://127.0.0.1:4222",
@@ -158,7 +155,11 @@ def _add_run_command(commands: SubParsers) -> None:
 
 
 def _add_compare_command(commands: SubParsers) -> None:
-    codes = {MET: "no vector failed on any server", NOT_MET: "a vector failed"} | SERVER_EXIT_CODES | _INTERRUPTED
+    codes = (
+        {Exit.PASSED: "no vector failed on any server", Exit.FAILED: "a vector failed"}
+        | SERVER_EXIT_CODES
+        | _INTERRUPTED
+    )
     examples = ["conform compare -s refjs=in-process -s nats-server=nats://127.0.0.1:4222"]
     does = "run the vectors against several servers and compare"
     parser = add_command(commands, "compare", does, examples=examples, exit_codes=codes)
@@ -170,24 +171,27 @@ def _add_compare_command(commands: SubParsers) -> None:
 
 
 def _add_file_commands(commands: SubParsers) -> None:
-    does, codes = "write all vectors to files, including the generated ones", EXIT_CODES | {130: "interrupted"}
-    examples, written = ["conform export vectors --release 2.12.0"], codes | {MET: "the files were written"}
+    does, codes = (
+        "write all vectors to files, including the generated ones",
+        EXIT_CODES | {Exit.INTERRUPTED: "interrupted"},
+    )
+    examples, written = ["conform export vectors --release 2.12.0"], codes | {Exit.PASSED: "the files were written"}
     export = add_command(commands, "export", does, examples=examples, exit_codes=written)
     export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
     which = "expect the responses of this nats-server release, such as 2.12 or 2.12.1 (default: the newest)"
     vocabulary.add_release_option(export, which)
     vocabulary.add_json_option(export, "print the folder and the number of vectors as JSON")
     does = "check vector files against the schema and the size limits"
-    validate = add_command(commands, "validate", does, exit_codes=codes | {MET: "every file is valid"})
+    validate = add_command(commands, "validate", does, exit_codes=codes | {Exit.PASSED: "every file is valid"})
     validate.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a vector file")
     vocabulary.add_json_option(validate, "print the number of valid files and the errors as JSON")
 
 
 def _add_client_command(commands: SubParsers) -> None:
     codes = {
-        MET: "passed: no scenario failed, apart from those that the baseline excuses",
-        NOT_MET: "failed: a scenario failed or was slow, or the library gave up under --strict",
-        WRONG_USAGE: "the input is invalid, the driver or a server did not start, or every scenario was skipped",
+        Exit.PASSED: "passed: no scenario failed, apart from those that the baseline excuses",
+        Exit.FAILED: "failed: a scenario failed or was slow, or the library gave up under --strict",
+        Exit.INVALID: "the input is invalid, the driver or a server did not start, or every scenario was skipped",
     }
     examples = ["conform client --driver 'python driver.py'", "conform client --driver 'node driver.mjs' --budget 10m"]
     does = "test a client library under faults"
@@ -278,22 +282,20 @@ def run(
         with _protecting_shared_servers(args):
             return commands[args.conform_command](args, make_console(stderr=prints_json))
     except (VectorError, UsageError, TraceError, BaselineError) as error:
-        return _print_error_and_return_exit_code(str(error), WRONG_USAGE)
+        return _print_error_and_return_exit_code(str(error), Exit.INVALID)
     except TargetError as error:
-        return _print_error_and_return_exit_code(str(error), UNREACHABLE)
+        return _print_error_and_return_exit_code(str(error), Exit.UNREACHABLE)
     except BrokenPipeError:
         raise
     except OSError as error:  # An OSError can occur if, for example, the disk is full or too many files are open.
         return _print_error_and_return_exit_code(
-            f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE
+            f"{error.filename or 'System error'}: {error.strerror or error}.", Exit.INVALID
         )
     except Exception as error:  # noqa: BLE001 (exit code 1 would look like a failed vector)
         failed = InternalError.of(f"running {args.conform_command}", error)
         commands_given = " ".join(getattr(args, name, None) or "" for name in ("start", "control"))
         secrets = Secrets.from_target(getattr(args, "url", None), commands_given)
-        return _print_error_and_return_exit_code(
-            secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
-        )
+        return _print_error_and_return_exit_code(secrets.redact(failed.describe_with_place()), Exit.INTERNAL_ERROR)
 
 
 @contextmanager
@@ -350,7 +352,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
     if verdicts is not None and verdicts.lost:
         missed = format_count_with_noun(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
         return _print_error_and_return_exit_code(
-            f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE
+            f"The server became unreachable, so {missed} did not run. {verdicts.lost}", Exit.UNREACHABLE
         )
     return code
 
@@ -411,7 +413,7 @@ def _list_vectors(args: argparse.Namespace, console: Console) -> int:
     if args.json != STANDARD_OUTPUT:
         lines = (escape_control_chars(f"{name:18} {path:40} {title}") for name, path, title in rows)
         console.print("\n".join(lines), soft_wrap=True)
-    return MET
+    return Exit.PASSED
 
 
 def _detect_release_and_levels(args: argparse.Namespace, excused: Mapping[str, str]) -> Survey:
@@ -470,7 +472,7 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
     console.print(
         escape_control_chars(f"Wrote {format_count_with_noun(count, 'vector')} to {args.folder}."), soft_wrap=True
     )
-    return MET
+    return Exit.PASSED
 
 
 def _compare_servers(args: argparse.Namespace, console: Console) -> int:
@@ -505,11 +507,11 @@ def _validate_vector_files(args: argparse.Namespace, console: Console) -> int:
                 errors.append(str(error))
             progress.advance()
     for text in errors:
-        _print_error_and_return_exit_code(text, WRONG_USAGE)
+        _print_error_and_return_exit_code(text, Exit.INVALID)
     if args.json:
         print_json({"valid": len(args.files) - len(errors), "errors": errors})
     console.print(f"Valid vector files: {len(args.files) - len(errors):,} of {len(args.files):,}.")
-    return WRONG_USAGE if errors else MET
+    return Exit.INVALID if errors else Exit.PASSED
 
 
 def _select_vectors(args: argparse.Namespace) -> list[corpus.Entry]:
@@ -528,4 +530,4 @@ def _split_name_and_url(argument: str) -> tuple[str, str]:
 
 
 def _exit_code_for_reports(reports: list[Report]) -> int:
-    return NOT_MET if any(each.count(Verdict.FAILED) for each in reports) else MET
+    return Exit.FAILED if any(each.count(Verdict.FAILED) for each in reports) else Exit.PASSED

@@ -11,16 +11,19 @@ from refjs.conform.check_server import IN_PROCESS
 from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
 from refjs.conform.scorecard import Scorecard
+from refjs.support.exit_codes import Exit
 
 URL_HELP: Final = (
     "nats://[user:password@]host:port or tls://host:port; for a cluster, all its URLs, separated by commas"
 )
 EXIT_CODES: Final = {
-    2: "the command line or an input file is invalid",
-    5: "refjs had an internal error",
+    Exit.INVALID: "the command line or an input file is invalid",
+    Exit.INTERNAL_ERROR: "refjs had an internal error",
 }
 """The exit codes that all ``conform`` commands share."""
-SERVER_EXIT_CODES: Final = EXIT_CODES | {3: "the server is unreachable, refuses the login, or is not a NATS server"}
+SERVER_EXIT_CODES: Final = EXIT_CODES | {
+    Exit.UNREACHABLE: "the server is unreachable, refuses the login, or is not a NATS server"
+}
 RELEASE_HELP: Final = (
     "check against the intended behaviour of this nats-server release, such as 2.12.1, or of the newest release of a"
     " line, such as 2.12 (default: the release that the server reports, or the newest one if that is unknown)"

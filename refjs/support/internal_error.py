@@ -1,4 +1,4 @@
-"""Records bugs in the suite itself, so that a run can continue and its report can mention them."""
+"""Records bugs in refjs itself, so that a run can continue and its report can mention them."""
 
 from __future__ import annotations
 
@@ -6,14 +6,11 @@ import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, NamedTuple
-
-INTERNAL_ERROR: Final = 5
-"""The exit code of a command that met an internal error."""
+from typing import NamedTuple
 
 
 class InternalError(NamedTuple):
-    """An unexpected exception in the suite. ``during`` names the activity that it interrupted."""
+    """An unexpected exception in refjs. ``during`` names the activity that it interrupted."""
 
     during: str
     error: str
@@ -29,6 +26,10 @@ class InternalError(NamedTuple):
 
     def __str__(self) -> str:
         return f"refjs had an internal error while {self.during} ({self.error})."
+
+    def describe_with_place(self) -> str:
+        """Return the error and the function that raised it, as a command prints them instead of a traceback."""
+        return f"{self} It occurred in {self.stack.rpartition(' > ')[2]}."
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.conform.reports.coverage import INCONCLUSIVE
+from refjs.support.exit_codes import Exit
 from tools.tidy import ROOT
 
 pytestmark = pytest.mark.long
@@ -61,5 +61,5 @@ def test_hunt_without_time_for_its_traces_is_inconclusive(tmp_path: Path) -> Non
     slow = shlex.join(["sh", "-c", f"sleep 6; exec {_GOOD}"])
     arguments = "hunt", "--start", _GOOD, "--control", slow, "--random-only", "--budget", "1s", "--level", "core"
     code, report, shown = run_conform(tmp_path, *arguments)
-    assert (code, report["verdict"], report["deviations"]) == (INCONCLUSIVE, "inconclusive", [])
+    assert (code, report["verdict"], report["deviations"]) == (Exit.INCONCLUSIVE, "inconclusive", [])
     assert "Only 0 traces without timers were examined." in shown

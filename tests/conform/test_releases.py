@@ -10,7 +10,6 @@ import pytest
 from refjs.cli.main import main
 from refjs.conform import corpus
 from refjs.conform.check_server import run_vectors
-from refjs.conform.command import MET, NOT_MET, WRONG_USAGE
 from refjs.conform.releases import (
     RECORD,
     known,
@@ -20,6 +19,7 @@ from refjs.conform.releases import (
 )
 from refjs.conform.run import Verdict
 from refjs.core.types.profile import DEFAULT, RELEASES
+from refjs.support.exit_codes import Exit
 from tools.releases import ranges
 
 
@@ -50,7 +50,7 @@ def test_minor_version_resolves_to_its_newest_patch_release() -> None:
 @pytest.mark.parametrize("text", ["", "2", "2.13", "2.12.99", "newest"])
 def test_an_unknown_release_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     """An unknown release gets a one-line error that gives the range of known releases."""
-    assert main(["conform", "run", "in-process", "--vector", "api/level", "--release", text]) == WRONG_USAGE
+    assert main(["conform", "run", "in-process", "--vector", "api/level", "--release", text]) == Exit.INVALID
     reported = capsys.readouterr().err
     assert ": use one from 2.10.25 to" in reported
     assert reported.count("\n") == 1
@@ -59,8 +59,8 @@ def test_an_unknown_release_is_refused(text: str, capsys: pytest.CaptureFixture[
 def test_as_option_overrides_the_server_version(capsys: pytest.CaptureFixture[str]) -> None:
     """With ``--release``, the version that the server reports is ignored."""
     unknown_field = ["conform", "run", "in-process", "--vector", "streams/create_unknown_field*"]
-    assert main(unknown_field) == MET
-    assert main([*unknown_field, "--release", "2.11"]) == NOT_MET
+    assert main(unknown_field) == Exit.PASSED
+    assert main([*unknown_field, "--release", "2.11"]) == Exit.FAILED
     assert "checked as nats-server 2.11.11" in capsys.readouterr().out
     report = run_vectors("in-process:2.11.0", vectors=["streams/create_unknown_field*"], release="2.12.8")
     verdicts = {outcome.entry.name: outcome.verdict for outcome in report.outcomes}

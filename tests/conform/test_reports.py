@@ -34,7 +34,8 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.core.types.profile import DEFAULT
-from refjs.support.internal_error import INTERNAL_ERROR, InternalError
+from refjs.support.exit_codes import Exit
+from refjs.support.internal_error import InternalError
 from refjs.testing import InProcessServer
 from tests.conform import evening_server
 from tests.conform.foreign import HARMFUL, HARMLESS, Proxy
@@ -281,7 +282,7 @@ def test_internal_error_while_reporting_still_writes_the_reports(
     monkeypatch.setattr(Hunt, "run", hunt)
     monkeypatch.setattr(output, broken, lambda *_, **__: 1 // 0)
     code, report = _run(tmp_path, "hunt", "nats://127.0.0.1:1")
-    assert (code, len(report["deviations"]), len(report["internal_errors"])) == (INTERNAL_ERROR, 1, 2)
+    assert (code, len(report["deviations"]), len(report["internal_errors"])) == (Exit.INTERNAL_ERROR, 1, 2)
     assert report["deviations"][0]["scripts"]["reproduction"]
     for text in (capsys.readouterr().out, (tmp_path / "report.html").read_text()):
         assert "internal error while hunting (ValueError: in the hunt)" in text

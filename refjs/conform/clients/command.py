@@ -20,6 +20,7 @@ from refjs.conform.reports import baseline
 from refjs.conform.run import Verdict
 from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.support.budget import Budget
+from refjs.support.exit_codes import Exit
 from refjs.support.terminal import Progress
 from refjs.support.vocabulary import STANDARD_OUTPUT, write_json
 
@@ -46,7 +47,7 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
             conform.print_json([{"id": each.name, "title": each.title} for each in scenarios], args.json)
         for each in scenarios if args.json != STANDARD_OUTPUT else ():
             console.print(f"{each.name:40} {each.title}", soft_wrap=True)
-        return conform.MET
+        return Exit.PASSED
     limits = Limits(recovery=args.stall_after, margin=args.slow_after)
     suite = Suite(_split_driver_command(args.driver), args.jobs, args.start, limits)
     raise_open_file_limit()
@@ -71,7 +72,7 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
         write_json(args.json, report.format_json())
     if all(each.verdict is Verdict.SKIPPED for each in outcomes):
         raise SuiteError("Every scenario was skipped, so nothing was tested; --verbose gives the reasons.")
-    return conform.NOT_MET if report.failed else conform.MET
+    return Exit.FAILED if report.failed else Exit.PASSED
 
 
 def _split_driver_command(driver: str) -> list[str]:

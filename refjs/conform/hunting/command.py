@@ -31,6 +31,7 @@ from refjs.conform.reports.output import (
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
 from refjs.support import vocabulary
+from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.internal_error import InternalError
 from refjs.support.terminal import Progress
@@ -50,10 +51,12 @@ _EXAMPLES: Final = (
     "conform hunt --start 'nats-server -c {config}' --level clustering",
 )
 _EXIT_CODES: Final = SERVER_EXIT_CODES | {
-    0: "passed: there is no finding, apart from those that the baseline excuses",
-    1: "failed: the server deviates, or lacks a level that --level names",
-    5: "refjs had an internal error; the reports hold the results so far",
-    6: "inconclusive: there is no finding, but too little was examined; raise --budget, or use a less busy machine",
+    Exit.PASSED: "passed: there is no finding, apart from those that the baseline excuses",
+    Exit.FAILED: "failed: the server deviates, or lacks a level that --level names",
+    Exit.INTERNAL_ERROR: "refjs had an internal error; the reports hold the results so far",
+    Exit.INCONCLUSIVE: (
+        "inconclusive: there is no finding, but too little was examined; raise --budget, or use a less busy machine"
+    ),
 }
 
 

@@ -45,10 +45,10 @@ from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import Finding
 from refjs.core.types.profile import profile
 from refjs.support import vocabulary
+from refjs.support.exit_codes import Exit
 from refjs.support.help_text import format_exit_codes
 from refjs.support.terminal import escape_control_chars
 
-UNREACHABLE: Final = 3
 _EXIT_CODES: Final = {
     0: "the server behaves correctly",
     1: "the server shows the difference, or it crashed",
@@ -105,7 +105,7 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
             result, text, log = _repeat_with_control(test, url, args.start, args.control, Attempt(result, text, log))
         code = int(result)
     except TargetError as error:
-        code, text, log = UNREACHABLE, str(error), None
+        code, text, log = Exit.UNREACHABLE, str(error), None
     lines = (
         Secrets.from_target(args.url, f"{args.start or ''} {args.control or ''}")
         .redact(f"{text}\n{log or ''}")

@@ -30,12 +30,9 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts
 from refjs.support import vocabulary
 from refjs.support.budget import Budget
+from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import Progress, escape_control_chars
-
-SAME: Final = 0
-DIFFERENT: Final = 1
-INTERRUPTED: Final = 4
 
 _MAX_TRACES: Final = 1_000_000
 _SHRUNK: Final = 5
@@ -54,9 +51,9 @@ _EXAMPLES: Final = (
     "conform trace --consumers 500 --start 'nats-server -c {config}'",
 )
 _EXIT_CODES: Final = SERVER_EXIT_CODES | {
-    SAME: "no difference was confirmed",
-    DIFFERENT: "the server differs from refjs; each difference is printed as a trace that you can save and replay",
-    INTERRUPTED: "interrupted; with --state, the same command resumes the run",
+    Exit.PASSED: "no difference was confirmed",
+    Exit.FAILED: "the server differs from refjs; each difference is printed as a trace that you can save and replay",
+    Exit.TRACES_INTERRUPTED: "interrupted; with --state, the same command resumes the run",
 }
 _START_HELP: Final = (
     f"start the server with COMMAND, which must use an empty store. {START_HELP}. With --consumers, each trace restarts"
@@ -125,8 +122,8 @@ def run(args: argparse.Namespace, console: Console) -> int:
     )
     if interrupted:
         console.print(f"Interrupted.{' Run the same command again to resume.' if args.state else ''}")
-        return INTERRUPTED
-    return DIFFERENT if campaign.state.different else SAME
+        return Exit.TRACES_INTERRUPTED
+    return Exit.FAILED if campaign.state.different else Exit.PASSED
 
 
 def _build_trace_source_from_args(args: argparse.Namespace) -> tuple[Source, int]:

@@ -10,8 +10,6 @@ from refjs.conform.matching import Json
 from refjs.conform.report import format_count_with_noun
 from refjs.conform.run import LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
 
-INCONCLUSIVE: Final = 6
-"""The exit code of a run that found nothing, but examined too little."""
 _DROPPED_MAX: Final = 0.1
 """The share of a search's traces, or of one kind of vector, that may stay undecided in a run that passes."""
 

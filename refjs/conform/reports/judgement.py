@@ -16,12 +16,13 @@ from refjs.conform.owned.server import HUNG
 from refjs.conform.redaction import Secrets, redact_command, redacted_target_name
 from refjs.conform.reports import baseline
 from refjs.conform.reports.contrast import ENDINGS
-from refjs.conform.reports.coverage import INCONCLUSIVE, Coverage, measure_coverage
+from refjs.conform.reports.coverage import Coverage, measure_coverage
 from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace, sorted_by_urgency
 from refjs.conform.reports.results import Results
 from refjs.conform.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
-from refjs.support.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
+from refjs.support.exit_codes import Exit
+from refjs.support.internal_error import InternalError, catch_and_record_errors
 
 Confirm: TypeAlias = Callable[[Sequence[Deviation], Results], Sequence[Deviation]]
 """A function that runs the reproductions of findings, and returns the findings with ``reproduced`` set."""
@@ -65,19 +66,19 @@ class Judgement(NamedTuple):
         return judged._replace(card=card)
 
     @property
-    def exit_code(self) -> int:
+    def exit_code(self) -> Exit:
         """The exit code of the command. A failed vector fails the run even if the failure could not be reproduced."""
         if self.errors:
-            return INTERNAL_ERROR
+            return Exit.INTERNAL_ERROR
         lacks_level = self.card is not None and bool(self.card.missing_levels)
         if self.new or lacks_level or any(each.vectors for each in self.unconfirmed):
-            return 1
-        return INCONCLUSIVE if self.coverage.doubts else 0
+            return Exit.FAILED
+        return Exit.INCONCLUSIVE if self.coverage.doubts else Exit.PASSED
 
     @property
     def verdict(self) -> str:
         """One of ``passed``, ``failed`` and ``inconclusive``."""
-        return {0: "passed", 1: "failed"}.get(self.exit_code, "inconclusive")
+        return {Exit.PASSED: "passed", Exit.FAILED: "failed"}.get(self.exit_code, "inconclusive")
 
     def describe_verdict(self) -> list[str]:
         """Return the sentences that end every report: what was examined, and the verdict with its reasons."""
