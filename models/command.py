@@ -36,19 +36,21 @@ from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.saved_levels import SavedLevels
 from refjs.models.specification import spin_report
 from refjs.support import vocabulary
+from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
+from refjs.support.internal_error import InternalError
 
 STATES_MAX: Final = 20_000_000
 """The default limit on the number of states in one search. Storing that many states takes about 2 GB."""
 PROGRESS_SECONDS: Final = 10.0
 """The interval between progress lines on stderr."""
-_INTERRUPTED: Final = 130
-_WRONG_USAGE: Final = 2
 _EXIT_CODES: Final = {
-    0: "the correct code violates no property, and every injected bug was detected",
-    1: "a property was violated, an injected bug was missed, or a search did not finish",
-    _WRONG_USAGE: "the command line is invalid, or the command cannot run here",
-    _INTERRUPTED: "interrupted",
+    Exit.PASSED: "the correct code violates no property, and every injected bug was detected",
+    Exit.FAILED: "a property was violated, or an injected bug was missed",
+    Exit.INTERNAL_ERROR: "refjs had an internal error",
+    Exit.INCONCLUSIVE: "inconclusive: nothing failed, but a search reached its limit of states",
+    Exit.INVALID: "the command line is invalid, or the command cannot run here",
+    Exit.INTERRUPTED: "interrupted",
 }
 
 
@@ -228,14 +230,14 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.models_command == "spin":
         if arguments.keep or arguments.plans or arguments.states != STATES_MAX:
             print("refjs models spin: --keep, --plans and --states cannot be used with spin", file=sys.stderr)
-            return _WRONG_USAGE
+            return Exit.INVALID
         return spin_report.run_spin_checks(full=arguments.full, as_json=arguments.json)
     if arguments.plans:
         try:
             arguments.plans.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             print(f"refjs models: cannot write plans to {arguments.plans}: {error.strerror}", file=sys.stderr)
-            return _WRONG_USAGE
+            return Exit.INVALID
     try:
         return _explore_and_report_scopes(arguments)
     except KeyboardInterrupt:
@@ -243,7 +245,12 @@ def run(arguments: argparse.Namespace) -> int:
             process.terminate()
         more = ": run the same command again to resume the large Raft scopes" if arguments.full else ""
         print(f"interrupted{more}", file=sys.stderr)
-        return _INTERRUPTED
+        return Exit.INTERRUPTED
+    except BrokenPipeError:
+        raise
+    except Exception as error:  # noqa: BLE001 - Python's exit code 1 would look like a violation
+        print(InternalError.of("exploring the scopes", error).describe_with_place(), file=sys.stderr)
+        return Exit.INTERNAL_ERROR
 
 
 def _explore_and_report_scopes(arguments: argparse.Namespace) -> int:
@@ -266,12 +273,16 @@ def _explore_and_report_scopes(arguments: argparse.Namespace) -> int:
         if row.violation and arguments.plans and isinstance(task.scope, Scope):
             _write_counterexample_plan(arguments.plans, task.scope, row.violation)
     wrong = [row.scope for row in rows if not row.as_expected]
+    has_failed = any(not row.as_expected and (row.complete or row.violation) for row in rows)
     if shown:
         print(_format_property_legend())
-        print(spin_report.verdict_line(len(rows) - len(MUTANTS), len(MUTANTS), wrong))
+        if wrong and not has_failed:
+            print(f"inconclusive: {len(wrong)} of {len(rows)} searches did not finish; raise --states")
+        else:
+            print(spin_report.verdict_line(len(rows) - len(MUTANTS), len(MUTANTS), wrong))
     else:
         print(json.dumps([asdict(row) for row in rows], indent=2))
-    return 1 if wrong else 0
+    return Exit.FAILED if has_failed else Exit.INCONCLUSIVE if wrong else Exit.PASSED
 
 
 def _format_property_legend() -> str:

@@ -18,6 +18,7 @@ from refjs.models.specification.spin_scopes import (
     SpinMutant,
     SpinScope,
 )
+from refjs.support.exit_codes import Exit
 
 _HEADS: Final = {
     "compared": "specification compared with refjs",
@@ -102,7 +103,7 @@ def run_spin_checks(*, full: bool, as_json: bool) -> int:
     else:
         mutants = sum(row.kind == "mutant" for row in rows)
         print(f"\n{SEE_DOCS}\n{verdict_line(len(rows) - mutants, mutants, wrong)}")
-    return 1 if wrong else 0
+    return Exit.FAILED if wrong else Exit.PASSED
 
 
 def verdict_line(scopes: int, mutants: int, wrong: list[str]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from refjs.support.exit_codes import Exit
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.scope import was_property_checked
 from sim.checkers.verdict import CheckResult, Kind
@@ -110,7 +111,28 @@ def describe_failure(kind: Kind, violated: Iterable[str]) -> str:
     harm = describe_harm(sorted(names))
     if kind is Kind.ALLOWED_LOSS:
         return f"allowed loss: {harm}, after faults that no cluster of this size can survive"
-    return f"inconclusive: {harm}" if names and names <= _UNDECIDED else f"failed: {harm}"
+    return f"failed: {harm}" if choose_exit_code(kind, names) is Exit.FAILED else f"inconclusive: {harm}"
+
+
+def choose_exit_code(kind: Kind, violated: Iterable[str]) -> Exit:
+    """Return the exit code for the worst kind of verdict, given the properties that have that verdict.
+
+    An allowed loss is inconclusive, because no correct cluster could have avoided it.
+    """
+    names = set(violated)
+    if kind is Kind.OK:
+        return Exit.PASSED
+    if names and names <= _UNDECIDED:
+        return Exit.INTERNAL_ERROR if "simulator" in names else Exit.INCONCLUSIVE
+    return Exit.INCONCLUSIVE if kind is Kind.ALLOWED_LOSS else Exit.FAILED
+
+
+def choose_exit_code_of_run(result: CheckResult) -> Exit:
+    """Return the exit code that goes with the headline of a run."""
+    kind = result.kind
+    if kind is Kind.OK and not any(map(was_property_checked, result.verdicts)):
+        return Exit.INCONCLUSIVE
+    return choose_exit_code(kind, (each.property_id for each in result.verdicts if each.kind is kind))
 
 
 def describe_result(result: CheckResult) -> str:

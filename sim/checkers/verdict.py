@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from enum import IntEnum, StrEnum, unique
+from enum import StrEnum, unique
 from typing import Final, NewType, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
@@ -26,17 +26,6 @@ class Kind(StrEnum):
     """The simulation could not continue, or its clients could never start."""
     ALLOWED_LOSS = "allowed-loss"
     """Acknowledged messages were lost to faults that no cluster of this size can survive."""
-
-
-@unique
-class Exit(IntEnum):
-    """The exit codes for a checked run. Code 2 is reserved for invalid input."""
-
-    OK = 0
-    SAFETY = 3
-    LIVENESS = 4
-    STUCK = 5
-    ALLOWED_LOSS = 6
 
 
 SEVERITY: Final = (Kind.SAFETY, Kind.STUCK, Kind.LIVENESS, Kind.ALLOWED_LOSS, Kind.OK)
@@ -84,11 +73,6 @@ class CheckResult:
         """The most severe kind among the verdicts."""
         kinds = {verdict.kind for verdict in self.verdicts}
         return next((kind for kind in SEVERITY if kind in kinds), Kind.OK)
-
-    @property
-    def exit_code(self) -> Exit:
-        """The exit code that a command returns for this result."""
-        return Exit[self.kind.name]
 
 
 def format_violation(at: Nanos, request: object, *, expected: str, actual: str) -> Finding:

@@ -12,13 +12,14 @@ import msgspec
 from rich.text import Text
 
 from refjs.support.budget import Budget
+from refjs.support.exit_codes import Exit
 from refjs.support.lazy_names import missing_extra_message
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.app.timeline import timeline
 from sim.app_search import Observations, first_failure
 from sim.bad_input import BadInputError
-from sim.checkers.headline import describe_result
-from sim.checkers.verdict import Exit, Kind
+from sim.checkers.headline import choose_exit_code_of_run, describe_result
+from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.commands.verdict_table import describe_remarks, describe_used_guarantees, format_result_json, print_headline
 from sim.limits import INT64_MAX
@@ -73,7 +74,7 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         print(
             format_result_json(failing.result, failing.history, seed=seed, plan=failing.plan.as_data(), timeline=lines)
         )
-        return failing.result.exit_code
+        return choose_exit_code_of_run(failing.result)
     if not failing.plan.faults and not failing.plan.clients:
         advice = " If the application is meant to run for ever, add --stop-after 60." if kind is Kind.LIVENESS else ""
         lines.append(f"No fault was needed.{advice}")
@@ -91,7 +92,8 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
     if without := list_disabled_guarantees(setup):
         lines.append(f"These guarantees were off, as on nats-server: {', '.join(without)}.")
     lines += [] if args.verbose else [f"To see every event: {shlex.join(again)}"]
-    return _print_failing_run(kind, describe_result(failing.result), seed, lines)
+    _print_failing_run(kind, describe_result(failing.result), seed, lines)
+    return choose_exit_code_of_run(failing.result)
 
 
 def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) -> int:
@@ -104,7 +106,7 @@ def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) ->
 
 def _print_search_without_failure(args: Namespace, passed: int, seen: Observations) -> int:
     used, is_inconclusive = sorted(seen.used_guarantees), 2 * seen.ended_early > passed
-    code = Exit.STUCK if is_inconclusive else Exit.OK
+    code = Exit.INCONCLUSIVE if is_inconclusive else Exit.PASSED
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
         more = {name: value for name, value in optional.items() if value}
@@ -116,7 +118,7 @@ def _print_search_without_failure(args: Namespace, passed: int, seen: Observatio
         if is_inconclusive
         else f"passed: the application survived {tried}"
     )
-    print_headline(make_console(), Kind[code.name], headline)
+    print_headline(make_console(), Kind.OK, headline)
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
     for line in [*describe_remarks(seen.remarks), *describe_used_guarantees(used)]:
@@ -124,9 +126,8 @@ def _print_search_without_failure(args: Namespace, passed: int, seen: Observatio
     return code
 
 
-def _print_failing_run(kind: Kind, headline: str, seed: int, lines: Iterable[str]) -> int:
+def _print_failing_run(kind: Kind, headline: str, seed: int, lines: Iterable[str]) -> None:
     console = make_console(soft_wrap=True)
     print_headline(console, kind, f"{headline} (seed {seed})")
     for line in lines:
         console.print(Text(escape_control_chars(line)))
-    return Exit[kind.name]

@@ -17,12 +17,13 @@ from rich.text import Text
 
 from refjs.core.types.units import SECOND
 from refjs.support.budget import Budget
+from refjs.support.exit_codes import Exit
 from refjs.support.processes.pool import defer_signals, sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
-from sim.checkers.headline import describe_failure
-from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
+from sim.checkers.headline import choose_exit_code, describe_failure
+from sim.checkers.verdict import SEVERITY, Kind, seconds
 from sim.commands.verdict_table import COLORS, print_headline
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.custom import file_part_of_name
@@ -32,7 +33,6 @@ from sim.scenarios.scenario import complete, with_profile
 from sim.wording import format_count
 from sim.world.releases import Release
 
-INTERRUPTED: Final = 130
 SEEDS: Final = 100
 """The default number of runs in a campaign."""
 _FAILURES_SHOWN: Final = 20
@@ -56,8 +56,9 @@ def run_campaign(args: Namespace) -> int:
             _print_summary(ordered, args, tally.new, perf_counter() - started)
         if interrupted:
             print(escape_control_chars(_save_and_format_resume_hint(args, ordered)), file=sys.stderr)
-            return INTERRUPTED
-    return Exit[_worst_outcome(ordered).name]
+            return Exit.INTERRUPTED
+    kind = _worst_outcome(ordered)
+    return choose_exit_code(kind, _list_violated(ordered, kind)) if ordered else Exit.INCONCLUSIVE
 
 
 def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
@@ -195,6 +196,10 @@ def _worst_outcome(rows: list[Row]) -> Kind:
     return min((row.kind for row in rows), key=SEVERITY.index, default=Kind.OK)
 
 
+def _list_violated(rows: list[Row], kind: Kind) -> list[str]:
+    return [name for row in rows if row.kind is kind for name in row.violated]
+
+
 def _describe_row(row: Row) -> str:
     return "passed" if row.kind is Kind.OK else describe_failure(row.kind, row.violated)
 
@@ -204,7 +209,7 @@ def _describe_campaign(rows: list[Row]) -> str:
     kind, runs = _worst_outcome(rows), format_count(len(rows), "run")
     if kind is Kind.OK:
         return f"passed: every checked property held in {runs}" if rows else "inconclusive: no run finished"
-    worst = describe_failure(kind, (name for row in rows if row.kind is kind for name in row.violated))
+    worst = describe_failure(kind, _list_violated(rows, kind))
     return f"{worst} ({sum(_describe_row(row) == worst for row in rows):,} of {runs})"
 
 

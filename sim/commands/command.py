@@ -19,19 +19,19 @@ from rich.table import Table
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.profile import RELEASES
 from refjs.support import vocabulary
+from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command, group_commands
+from refjs.support.internal_error import InternalError
 from refjs.support.release_names import find_release
 from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.vocabulary import Options, make_count_parser
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import Exit
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
 from sim.wording import join_with_and
 from sim.world.releases import Release
 
-BAD_INPUT: Final = 2
 SEEDS_MAX: Final = 10_000_000
 JOBS_MAX: Final = 1_024
 _WHICH: Final = "a name from `refjs sim list`, or your own scenario as FILE.py:NAME"
@@ -44,15 +44,15 @@ _TASKS: Final = {
     "search for failures": ("campaign", "explore"),
     "study a saved run": ("shrink", "replay", "diff", "check"),
 }
-_INVALID: Final = {BAD_INPUT: "the input is invalid"}
-_ALWAYS: Final = _INVALID | {130: "interrupted"}
-_FAILURES: Final[dict[int, str]] = {
-    Exit.SAFETY: "failed: a safety property was violated; for example, a message was lost",
-    Exit.LIVENESS: "failed: the cluster did not make the required progress in time",
-    Exit.STUCK: "the run was stuck: simulated time stopped, the run did not end, or the clients could not start",
-    Exit.ALLOWED_LOSS: "allowed loss: the faults were more than any cluster of this size can survive",
+_INVALID: Final = {Exit.INVALID: "the input is invalid"}
+_ALWAYS: Final = _INVALID | {Exit.INTERNAL_ERROR: "refjs had an internal error", 130: "interrupted"}
+_FAILURES: Final = {
+    Exit.FAILED: "failed: a property was violated, or the run was stuck; the output names the kind of failure",
+    Exit.INCONCLUSIVE: (
+        "inconclusive: nothing could be checked, or the faults caused a loss that no cluster of this size can avoid"
+    ),
 }
-_VERDICTS: Final = {0: "passed: every checked property held"} | _FAILURES | _ALWAYS
+_VERDICTS: Final = {Exit.PASSED: "passed: every checked property held"} | _FAILURES | _ALWAYS
 
 
 def add_parser(subparsers: SubParsers) -> None:
@@ -85,7 +85,7 @@ def _make_lazy_command(module: str, name: str) -> Command:
 
 
 def _add_list_command(commands: SubParsers) -> None:
-    codes = {0: "the scenarios were listed"} | _INVALID
+    codes = {Exit.PASSED: "the scenarios were listed"} | _INVALID
     parser = add_command(commands, "list", "list the scenarios", examples=["sim list"], exit_codes=codes)
     parser.add_argument("--all", action="store_true", help="also list the scenarios that serve refjs's own tests")
     vocabulary.add_json_option(parser, "print one line of JSON for every scenario")
@@ -116,11 +116,10 @@ def _add_run_command(commands: SubParsers) -> None:
 
 def _add_app_command(commands: SubParsers) -> None:
     codes = {
-        0: "passed: no seed made the application fail",
-        2: "the input is invalid, or the application cannot be tested in this way",
-        3: "failed: an assertion failed, main raised an exception, or the command's exit code was not 0",
-        4: "failed: the application did not end, or a consumer, a watcher or a task of it stalled",
-        5: "inconclusive: most seeds ended early, no fault happened, a failure did not recur, or refjs had an error",
+        Exit.PASSED: "passed: no seed made the application fail",
+        Exit.INVALID: "the input is invalid, or the application cannot be tested in this way",
+        Exit.FAILED: "failed: an assertion or the command failed, main raised an exception, or a part stalled",
+        Exit.INCONCLUSIVE: "inconclusive: most seeds ended early, no fault happened, or a failure did not recur",
     }
     examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...' --level mild"]
     does = "run your own application under faults"
@@ -184,7 +183,7 @@ def _add_exec_options(parser: ArgumentParser) -> None:
 
 def _add_whatif_command(commands: SubParsers) -> None:
     does = "predict the losses, stalls and duplicates that failures cause with your configuration"
-    codes = {0: "the report was printed, even if it predicts a loss"} | _ALWAYS
+    codes = {Exit.PASSED: "the report was printed, even if it predicts a loss"} | _ALWAYS
     examples = ["sim whatif nats.conf stream.json consumer.json"]
     parser = add_command(commands, "whatif", does, examples=examples, exit_codes=codes)
     files = "nats.conf files, and the output of `nats stream info --json` and `nats consumer info --json`"
@@ -222,8 +221,8 @@ def _add_replay_command(commands: SubParsers) -> None:
         " differ, so only the verdicts must agree."
     )
     codes = {
-        0: "the result is the same, even if the run fails again, or the plan has no saved result",
-        1: "the history differs or, if another version wrote the file, the verdict differs",
+        Exit.PASSED: "the result is the same, even if the run fails again, or the plan has no saved result",
+        Exit.FAILED: "the history differs or, if another version wrote the file, the verdict differs",
     }
     examples = ["sim replay plan.yaml"]
     parser = add_command(commands, "replay", does, about=about, examples=examples, exit_codes=codes | _ALWAYS)
@@ -234,10 +233,14 @@ def _add_replay_command(commands: SubParsers) -> None:
 
 
 def _add_shrink_command(commands: SubParsers) -> None:
-    codes = _FAILURES | {
-        2: "the input is invalid, or the run does not fail",
-        130: "interrupted; the smallest plan so far is kept",
-    }
+    codes = (
+        _FAILURES
+        | _ALWAYS
+        | {
+            Exit.INVALID: "the input is invalid, or the run does not fail",
+            Exit.INTERRUPTED: "interrupted; the smallest plan so far is kept",
+        }
+    )
     examples = ["sim shrink failing.yaml", "sim shrink power_failure --release 2.12 --out small.yaml"]
     parser = add_command(
         commands, "shrink", "reduce a failing plan to a minimal one", examples=examples, exit_codes=codes
@@ -252,7 +255,7 @@ def _add_shrink_command(commands: SubParsers) -> None:
 
 
 def _add_diff_command(commands: SubParsers) -> None:
-    codes = {0: "the histories are identical", 1: "the histories differ"} | _ALWAYS
+    codes = {Exit.PASSED: "the histories are identical", 1: "the histories differ"} | _ALWAYS
     does, examples = "show the first difference between two runs", ["sim diff one.jsonl other.yaml"]
     parser = add_command(commands, "diff", does, examples=examples, exit_codes=codes)
     parser.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
@@ -262,9 +265,8 @@ def _add_diff_command(commands: SubParsers) -> None:
 
 
 def _add_check_command(commands: SubParsers) -> None:
-    codes = _VERDICTS | {0: "passed, or inconclusive because the history has no evidence for any property"}
     examples = ["sim check run.jsonl --json"]
-    parser = add_command(commands, "check", "check a saved history", examples=examples, exit_codes=codes)
+    parser = add_command(commands, "check", "check a saved history", examples=examples, exit_codes=_VERDICTS)
     parser.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
     parser.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
     parser.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
@@ -274,8 +276,8 @@ def _add_check_command(commands: SubParsers) -> None:
 
 def _add_gallery_command(commands: SubParsers) -> None:
     codes = {
-        0: "passed: each bug was reproduced, and refjs does not have it",
-        3: "failed: a bug was not reproduced as expected, or refjs has it",
+        Exit.PASSED: "passed: each bug was reproduced, and refjs does not have it",
+        Exit.FAILED: "failed: a bug was not reproduced as expected, or refjs has it",
     }
     does, examples = "reproduce published bugs of nats-server releases", ["sim gallery power_failure"]
     parser = add_command(commands, "gallery", does, examples=examples, exit_codes=codes | _ALWAYS)
@@ -289,7 +291,7 @@ def _add_gallery_command(commands: SubParsers) -> None:
 def _add_campaign_command(commands: SubParsers) -> None:
     does = "run a scenario with many seeds, on all cores or on a Dask cluster"
     examples = ["sim campaign chaos --budget 10m", "sim campaign chaos --seeds 10000 --out chaos.parquet"]
-    codes = _VERDICTS | {130: "interrupted; the results are saved, and the output says how to resume"}
+    codes = _VERDICTS | {Exit.INTERRUPTED: "interrupted; the results are saved, and the output says how to resume"}
     about = "The exit code is that of the worst run."
     parser = add_command(commands, "campaign", does, about=about, examples=examples, exit_codes=codes)
     parser.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
@@ -320,10 +322,9 @@ def _add_explore_command(commands: SubParsers) -> None:
         " failure; with --start, only confirmed findings count."
     )
     codes = _VERDICTS | {
-        0: "passed: no run failed; with --start, no finding was confirmed and enough was examined",
-        5: "a run was stuck; with --start, no plan could be completed",
-        7: "inconclusive: with --start, no finding was confirmed, but too little was examined",
-        130: "interrupted; the plans and reports so far are kept",
+        Exit.PASSED: "passed: no run failed; with --start, no finding was confirmed and enough was examined",
+        Exit.INCONCLUSIVE: "inconclusive: too little was examined, or the worst result was an allowed loss",
+        Exit.INTERRUPTED: "interrupted; the plans and reports so far are kept",
     }
     examples = ["sim explore --budget 10m", "sim explore --start 'nats-server -c {config}' --budget 30m"]
     parser = add_command(commands, "explore", does, about=about, examples=examples, exit_codes=codes)
@@ -370,7 +371,13 @@ def run(args: Namespace) -> int:
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
         print(escape_control_chars(f"refjs sim: {where}{error.strerror or error}"), file=sys.stderr)
-    return BAD_INPUT
+    except ModuleNotFoundError:
+        raise  # The caller names the missing extra.
+    except Exception as error:  # noqa: BLE001 - Python's exit code 1 would look like a violation
+        failed = InternalError.of(f"running {args.sim_command}", error)
+        print(escape_control_chars(failed.describe_with_place()), file=sys.stderr)
+        return Exit.INTERNAL_ERROR
+    return Exit.INVALID
 
 
 def _add_output_options(parser: ArgumentParser) -> Options:
@@ -428,7 +435,7 @@ def _list_scenarios(args: Namespace) -> int:
         for scenario in SCENARIOS.values():
             servers = scenario.setup.servers
             print(json.dumps({"scenario": scenario.name, "servers": servers, "question": scenario.question}))
-        return Exit.OK
+        return Exit.PASSED
     table = Table(box=None, pad_edge=False)
     for title in ("scenario", "servers", "question"):
         table.add_column(title)
@@ -441,7 +448,7 @@ def _list_scenarios(args: Namespace) -> int:
         console.print(f"The last {count} scenarios serve refjs's own tests.", style="dim")
     else:
         console.print(f"--all adds the {count} scenarios that serve refjs's own tests.", style="dim")
-    return Exit.OK
+    return Exit.PASSED
 
 
 Command: TypeAlias = Callable[[Namespace], int]

@@ -13,19 +13,19 @@ import msgspec
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.support.budget import Budget
+from refjs.support.exit_codes import Exit
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.app.stalls import STALL_AFTER
 from sim.bad_input import BadInputError
-from sim.checkers.headline import describe_failure
-from sim.checkers.verdict import Exit, Kind
+from sim.checkers.headline import choose_exit_code, describe_failure
+from sim.checkers.verdict import Kind
 from sim.commands.verdict_table import describe_remarks, describe_used_guarantees, print_headline
 from sim.programs.findings import Finding, Findings
 from sim.programs.plan import FaultKind, Level, load_program_plan
 from sim.programs.search import SHRUNK_MAX, ProgramSearch
 from sim.wording import format_count
 
-_INTERRUPTED: Final = 130
 _LISTED_MAX: Final = 10
 _HARMS: Final = {Kind.SAFETY: "exit", Kind.LIVENESS: "stalled", Kind.STUCK: "simulator"}
 """The name in ``HARMS`` for each verdict on a command."""
@@ -64,7 +64,7 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
                 search.run(seeds, plan, Budget(args.budget))
         except KeyboardInterrupt:
             _report_search(args, search.seen, is_interrupted=True)
-            return _INTERRUPTED
+            return Exit.INTERRUPTED
         return _report_search(args, search.seen, is_interrupted=False)
 
 
@@ -103,7 +103,7 @@ def _report_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> 
     for finding, file in zip(found, files, strict=False):
         if file != args.plan:
             file.write_text(finding.run.plan.to_yaml(), encoding="utf-8")
-    return Exit.STUCK if kind is None else Exit[kind.name]
+    return Exit.INCONCLUSIVE if kind is None else choose_exit_code(kind, [_HARMS.get(kind, "")])
 
 
 def _choose_plan_files(args: Namespace, findings: int) -> list[Path]:

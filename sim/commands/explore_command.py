@@ -15,12 +15,12 @@ from rich.text import Text
 
 from refjs.core.types.rng import Rng
 from refjs.support.budget import Budget
+from refjs.support.exit_codes import Exit
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.bad_input import BadInputError
-from sim.checkers.headline import describe_failure
-from sim.checkers.verdict import SEVERITY, Exit, Kind
-from sim.commands.campaign_command import INTERRUPTED
+from sim.checkers.headline import choose_exit_code, describe_failure
+from sim.checkers.verdict import SEVERITY, Kind
 from sim.commands.verdict_table import COLORS, print_headline
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
@@ -65,7 +65,7 @@ def run_exploration(args: Namespace) -> int:
     if not args.json:
         print_headline(make_console(), journal.worst_verdict(), journal.describe_verdict())
         print(f"{journal.progress_summary()}; resume with: refjs sim explore --out {args.out}")
-    return INTERRUPTED if interrupted else Exit[journal.worst_verdict().name]
+    return Exit.INTERRUPTED if interrupted else journal.choose_exit_code()
 
 
 @final
@@ -107,6 +107,11 @@ class _Journal:
     def worst_verdict(self) -> Kind:
         """Return the worst verdict on any run."""
         return min(self._kinds, key=SEVERITY.index, default=Kind.OK)
+
+    def choose_exit_code(self) -> Exit:
+        """Return the exit code that goes with the headline."""
+        kind = self.worst_verdict()
+        return choose_exit_code(kind, self._violated.get(kind, ())) if self._kinds else Exit.INCONCLUSIVE
 
     def describe_verdict(self) -> str:
         """Return the headline of the search."""

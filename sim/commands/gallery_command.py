@@ -9,10 +9,11 @@ import msgspec
 from rich.table import Table
 from rich.text import Text
 
+from refjs.support.exit_codes import Exit
 from refjs.support.terminal import Progress, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.headline import describe_harm
-from sim.checkers.verdict import Exit, Kind
+from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.commands.verdict_table import print_headline
 from sim.scenarios.findings import FINDINGS
@@ -42,7 +43,7 @@ def show_gallery(args: Namespace) -> int:
             print(f"# {shown.finding.name}: {shown.finding.story}\n{plan_with_result(shown.historic).dump()}")
     else:
         _print_bug_reproductions(reproductions)
-    return Exit.OK if all(shown.as_expected for shown in reproductions) else Exit.SAFETY
+    return Exit.PASSED if all(shown.as_expected for shown in reproductions) else Exit.FAILED
 
 
 class UnknownFindingError(BadInputError):

@@ -18,11 +18,12 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from refjs import __version__
+from refjs.support.exit_codes import Exit
 from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_text_file
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.analysis.divergence import first_divergence, plan_differences
-from sim.checkers.headline import describe_failure, describe_result
-from sim.checkers.verdict import CheckResult, Exit, Kind
+from sim.checkers.headline import choose_exit_code_of_run, describe_failure, describe_result
+from sim.checkers.verdict import CheckResult, Kind
 from sim.commands.verdict_table import format_result_json, print_headline, print_verdict
 from sim.histories.history import History, parse_history
 from sim.histories.records import Began, Record
@@ -36,8 +37,6 @@ from sim.shrinking import Progress as Shrunk
 from sim.shrinking import plan_size, shrink
 from sim.wording import format_count
 
-DIFFERENT: Final = 1
-INTERRUPTED: Final = 130
 _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')
 
 
@@ -122,8 +121,8 @@ def replay(args: Namespace) -> int:
         if kept.history is not None and kept.history.written_by == __version__:
             _print_divergence(console, kept.history, outcome.history)
     if saved is None or not saved.history or same:
-        return Exit.OK
-    return Exit.OK if saved.refjs != __version__ and same_verdict else DIFFERENT
+        return Exit.PASSED
+    return Exit.PASSED if saved.refjs != __version__ and same_verdict else Exit.FAILED
 
 
 def _describe_recorded_verdict(result: RecordedResult) -> str:
@@ -158,15 +157,15 @@ def diff(args: Namespace) -> int:
     if args.json:
         record = {"same": parting is None, "plan": differences, "parting": parting}
         print(msgspec.json.encode(record).decode())
-        return DIFFERENT if parting else Exit.OK
+        return Exit.FAILED if parting else Exit.PASSED
     console = make_console(soft_wrap=True)
     for difference in differences:
         console.print(escape_control_chars(f"plan, {difference}"), style="dim")
     if parting is None:
         console.print(f"The histories are identical ({format_count(len(one.records), 'record')}).")
-        return Exit.OK
+        return Exit.PASSED
     _print_divergence(console, one, other)
-    return DIFFERENT
+    return Exit.FAILED
 
 
 def shrink_plan(args: Namespace) -> int:
@@ -193,7 +192,7 @@ def shrink_plan(args: Namespace) -> int:
         _print_shrunk_plan(failing, best, args.out)
     if interrupted:
         print("Interrupted. This is the smallest plan found so far.", file=sys.stderr)
-    return INTERRUPTED if interrupted else best.result.exit_code
+    return Exit.INTERRUPTED if interrupted else choose_exit_code_of_run(best.result)
 
 
 def _run_scenario_or_saved_plan(args: Namespace) -> Run:

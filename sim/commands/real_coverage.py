@@ -7,8 +7,6 @@ from typing import Final
 from sim.real.search.scheduler import Search
 from sim.wording import format_count
 
-INCONCLUSIVE: Final = 7
-"""The exit code of a search that found nothing, but examined too little. Code 6 already means an allowed loss."""
 _PLANS_NEEDED: Final = 20
 _UNDECIDED_MAX: Final = 0.1
 _DROPPED_MAX: Final = 0.25

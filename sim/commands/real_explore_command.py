@@ -17,14 +17,14 @@ from typing import Any, Final, final
 import msgspec
 
 from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
+from refjs.support.exit_codes import Exit
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
 from sim.checkers.headline import describe_failure
-from sim.checkers.verdict import SEVERITY, Exit
-from sim.commands.campaign_command import INTERRUPTED
-from sim.commands.real_coverage import INCONCLUSIVE, describe_coverage, list_doubts
+from sim.checkers.verdict import SEVERITY
+from sim.commands.real_coverage import describe_coverage, list_doubts
 from sim.limits import INT64_MAX
 from sim.real.causes import list_fault_kinds_and_features
 from sim.real.fleet import Installation
@@ -86,13 +86,13 @@ def explore_real_servers(args: Namespace) -> int:
     _print_findings(search, folders, as_json=args.json)
     _print_to_stderr(describe_coverage(search, has_control=control is not None))
     if is_interrupted:
-        return INTERRUPTED
-    if kinds := [each.report.harm.kind for each in search.findings.all if each.is_confirmed]:
-        return Exit[min(kinds, key=SEVERITY.index).name]
+        return Exit.INTERRUPTED
+    if any(each.is_confirmed for each in search.findings.all):
+        return Exit.FAILED
     if doubts:
         _print_to_stderr(f"The result is inconclusive. {' '.join(doubts)}")
-        return INCONCLUSIVE if search.played else Exit.STUCK
-    return Exit.OK
+        return Exit.INCONCLUSIVE
+    return Exit.PASSED
 
 
 def _describe_verdict(search: Search, doubts: list[str]) -> str:

@@ -12,6 +12,7 @@ from rich.text import Text
 from refjs.core.types.units import SECOND
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.bad_input import BadInputError
+from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result
 from sim.commands.verdict_table import format_result_json, print_verdict
@@ -67,7 +68,7 @@ def run_one(args: Namespace) -> int:
     else:
         _print_verdict_and_summary(scenario, outcome, verbose=args.verbose)
         _print_story_if_requested(args, outcome.history, outcome.result)
-    return outcome.result.exit_code
+    return choose_exit_code_of_run(outcome.result)
 
 
 def _plan_from_arguments(args: Namespace) -> Plan | None:
@@ -118,7 +119,7 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
     else:
         real_output.print_run_result(real, report, verbose=args.verbose)
         _print_story_if_requested(args, outcome.history, outcome.result)
-    return outcome.result.exit_code
+    return choose_exit_code_of_run(outcome.result)
 
 
 def check_file(args: Namespace) -> int:
@@ -133,7 +134,7 @@ def check_file(args: Namespace) -> int:
     else:
         print_verdict(make_console(), result, verbose=args.verbose)
         _print_story_if_requested(args, history, result)
-    return result.exit_code
+    return choose_exit_code_of_run(result)
 
 
 def _load_history(path: Path, *, require_end: bool) -> History:

@@ -98,9 +98,10 @@ def _format_title(verdict: Verdict) -> str:
 
 def format_result_json(result: CheckResult, history: History, **more: object) -> str:
     """Return a check result as one line of JSON that starts with the extra fields in ``more``."""
+    is_judged = result.kind is not Kind.OK or any(map(was_property_checked, result.verdicts))
     record = {
         **more,
-        "verdict": result.kind,
+        "verdict": result.kind if is_judged else "inconclusive",
         "properties": [
             {"id": v.property_id, "verdict": v.kind, "examined": v.examined, "findings": v.findings, "note": v.note}
             | {"judged": was_property_checked(v)}

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import msgspec
 
+from refjs.support.exit_codes import Exit
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, make_console
 from sim.campaigns.pool import Pool
-from sim.checkers.verdict import Exit
 from sim.plans.plan import Plan
 from sim.whatif.failures import FAILURES, Failure
 from sim.whatif.inputs import read_stream_settings
@@ -63,14 +63,14 @@ def run_whatif(args: Namespace) -> int:
     if args.json:
         about = {"model": describe_model_validity(release), "profile": release, "seeds": args.seeds, "load": load}
         print(msgspec.json.encode(about | {"streams": reports}).decode())
-        return Exit.OK
+        return Exit.PASSED
     console = make_console()
     for report in reports:
         print_summary(console, report, release, load)
     for report in reports:
         print_report(console, report)
     print_model_and_workload(console, release, load, args.seeds)
-    return Exit.OK
+    return Exit.PASSED
 
 
 def _look_up_failures_by_name(names: list[str] | None) -> list[Failure]:

@@ -30,7 +30,8 @@ _HEADER: Final = '''"""{sentence}
 Usage: python3 SCRIPT ['nats-server -c {{config}}'{upgrade}]
 
 The script needs Python 3.11 or newer, and uses only loopback. It makes up to five attempts of {seconds:.0f} s each, or
-as many as the environment variable ATTEMPTS says. The exit code is 3 if the failure occurred, and 0 if it did not.
+as many as the environment variable ATTEMPTS says. The exit code is 1 if the failure occurred, 0 if it did not, and 3
+if the steps could not be played.
 """'''
 _RANDOM_NAMES: Final = re.compile(r"(?<=/[SC]-R\d[FM]-)\w+|(?<=/snap\.).*")
 

@@ -574,12 +574,15 @@ def reproduce(schedule: Callable[[], None], seconds: float, check: Callable[[], 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         found = asyncio.run(attempt())
-    except (OSError, KeyboardInterrupt) as error:
-        sys.exit(str(error) or "interrupted")
+    except KeyboardInterrupt:
+        sys.exit(130)
+    except Exception as error:  # noqa: BLE001 - Python's exit code 1 would look like the failure
+        print(f"The steps could not be played: {type(error).__name__}: {error}", file=sys.stderr)
+        sys.exit(3)
     finally:
         for process in processes.values():
             process.kill()
     print(*found[:5], f"{len(found)} violations; the logs and stores are in {work_folder()}", sep="\n", flush=True)
     if not found and (left := int(os.environ.get("ATTEMPTS", "5")) - 1) > 0:
         os.execve(sys.executable, [sys.executable, *sys.argv], os.environ | {"ATTEMPTS": str(left)})
-    sys.exit(3 if found else 0)
+    sys.exit(1 if found else 0)

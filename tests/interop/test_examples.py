@@ -56,7 +56,7 @@ def test_mistake_fails_within_50_seeds(
     language: str, mistake: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The timeline ends with the program's own message."""
-    assert search(language, [mistake], 50, tmp_path) == 3
+    assert search(language, [mistake], 50, tmp_path) == 1
     assert MISTAKES[mistake] in json.loads(capsys.readouterr().out)["timeline"][-1]
 
 

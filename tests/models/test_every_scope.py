@@ -42,6 +42,17 @@ def test_last_output_line_matches_the_exit_code(
     assert capsys.readouterr().out.splitlines()[-1] == verdict
 
 
+def test_search_that_stops_at_its_limit_is_inconclusive(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """It has found no violation, so it has not failed."""
+    monkeypatch.setattr(command, "SCOPES", membership_small.SCOPES)
+    monkeypatch.setattr(command, "MUTANTS", [])
+
+    assert main(["--states", "2"]) == 6
+    assert capsys.readouterr().out.splitlines()[-1].startswith("inconclusive: 1 of 1 searches did not finish")
+
+
 def test_a_long_run_reports_its_progress(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     """Progress lines go to stderr, so the JSON on stdout stays valid."""
     monkeypatch.setattr(command, "SCOPES", membership_small.SCOPES)

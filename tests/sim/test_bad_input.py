@@ -154,7 +154,7 @@ def test_a_history_that_is_cut_off_is_refused(tmp_path: Path, capsys: pytest.Cap
     assert "is cut off: it has no `ended` record" in capsys.readouterr().err
     assert main(["sim", "check", str(path), "--partial"]) == 0
     History(records=[Began("x", 0, ("n1",), ()), Failed(1, "time", ("stuck",))]).save(path)
-    assert main(["sim", "check", str(path)]) == 5
+    assert main(["sim", "check", str(path)]) == 1
 
 
 def test_control_characters_and_markup_in_a_history_are_escaped(
@@ -166,7 +166,7 @@ def test_control_characters_and_markup_in_a_history_are_escaped(
     picture, report, other = tmp_path / "run.svg", tmp_path / "run.html", tmp_path / "other.jsonl"
     other.write_text(text)
 
-    assert main(["sim", "check", str(path), "-v", "--story", "--picture", str(picture), "--report", str(report)]) == 3
+    assert main(["sim", "check", str(path), "-v", "--story", "--picture", str(picture), "--report", str(report)]) == 1
     assert main(["sim", "diff", str(path), str(other)]) == 1
     assert main(["sim", "check", str(saved(tmp_path, '{"type": "\\u001b\\n"}'))]) == 2
     assert main(["sim", "check", "\x1b\n"]) == 2

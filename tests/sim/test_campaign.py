@@ -45,7 +45,7 @@ def test_campaign_resumes_and_runs_only_missing_seeds(tmp_path: Path, capsys: py
 def test_until_failure_stops_at_the_first_failing_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """With ``--until-failure``, a campaign continues until a run fails. Repeating it runs nothing new."""
     words = ["sim", "campaign", "power_failure", "--release", "nats-2.15", "--until-failure", "--jobs", "1", "--json"]
-    assert [main([*words, "--out", str(tmp_path / "runs.jsonl")]) for _ in range(2)] == [3, 3]
+    assert [main([*words, "--out", str(tmp_path / "runs.jsonl")]) for _ in range(2)] == [1, 1]
 
     first, again = capsys.readouterr().out.splitlines()
     assert (first, json.loads(first)["kind"]) == (again, "safety")
@@ -92,12 +92,12 @@ def test_results_of_different_profiles_share_one_file(tmp_path: Path, capsys: py
     usual = ["sim", "campaign", "power_failure", "--seed", "4", "--seeds", "1", "--jobs", "1", "--out", str(out)]
     other = [*usual, "--release", "nats-2.15"]
 
-    assert [main([*words, "--json"]) for words in (usual, other, other)] == [0, 3, 3]
+    assert [main([*words, "--json"]) for words in (usual, other, other)] == [0, 1, 1]
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [(row["profile"], row["kind"]) for row in rows] == [(None, "ok"), *[("nats-2.15", "safety")] * 2]
     assert len(out.read_text().splitlines()) == 2
 
-    assert main(other) == 3
+    assert main(other) == 1
     assert "refjs sim shrink power_failure --seed 4 --release 2.15 --out small.yaml" in capsys.readouterr().out
 
 

@@ -96,7 +96,7 @@ def test_history_with_a_safety_violation_exits_three(tmp_path: Path, quick: Path
     doctored = [line.replace('"p1-3"', '"p9-9"') if '"observed"' in line else line for line in lines]
     path.write_text("\n".join(doctored))
 
-    assert main(["sim", "check", str(path)]) == 3
+    assert main(["sim", "check", str(path)]) == 1
 
 
 def test_a_campaign_reports_each_seed(capsys: pytest.CaptureFixture[str]) -> None:

@@ -33,7 +33,7 @@ def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_guide_example_violates_only_its_custom_property(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The guide's example runs, violates only its own property, and replays identically."""
-    assert main(["sim", "run", "mine.py:crash", "--json", "--save-plan", "plan.yaml", "--history", "run.jsonl"]) == 3
+    assert main(["sim", "run", "mine.py:crash", "--json", "--save-plan", "plan.yaml", "--history", "run.jsonl"]) == 1
     reported = json.loads(capsys.readouterr().out)
     broken = {verdict["id"]: verdict["findings"] for verdict in reported["properties"] if verdict["verdict"] != "ok"}
     assert (reported["scenario"], list(broken)) == ("mine.py:crash", ["answered_soon"])
@@ -41,7 +41,7 @@ def test_guide_example_violates_only_its_custom_property(mine: Path, capsys: pyt
 
     assert main(["sim", "replay", "plan.yaml"]) == 0
     assert main(["sim", "check", "run.jsonl"]) == 0, "a history does not run the file that it names"
-    assert main(["sim", "check", "run.jsonl", "--scenario", "mine.py:crash"]) == 3
+    assert main(["sim", "check", "run.jsonl", "--scenario", "mine.py:crash"]) == 1
     assert mine.exists()
 
 
@@ -49,7 +49,7 @@ def test_custom_checker_may_yield_its_violations(mine: Path, capsys: pytest.Capt
     """A checker may yield its findings instead of returning a list."""
     mine.write_text(ODD.replace("return evidence.nothing", "yield 'it is odd'"))
 
-    assert main(["sim", "run", "mine.py:it"]) == 3
+    assert main(["sim", "run", "mine.py:it"]) == 1
     assert "odd: it is odd" in capsys.readouterr().out
 
 
@@ -57,7 +57,7 @@ def test_custom_checker_may_yield_its_violations(mine: Path, capsys: pytest.Capt
 def test_campaign_workers_load_custom_scenario(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The workers load the user's file, and its seeds are run again after the file has changed."""
     words = ["sim", "campaign", "mine.py:crash", "--seeds", "2", "--jobs", "2", "--out", "rows.jsonl", "--json"]
-    assert main(words) == 3
+    assert main(words) == 1
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [row["violated"] for row in rows] == [["answered_soon"]] * 2
 

@@ -36,7 +36,7 @@ def test_example_history_is_flagged_for_lost_messages(tmp_path: Path, capsys: py
     done = subprocess.run([sys.executable, "-c", seeded], capture_output=True, text=True, check=True)
     (tmp_path / "list.jsonl").write_text(done.stdout)
 
-    assert main(["sim", "check", str(tmp_path / "list.jsonl")]) == 3
+    assert main(["sim", "check", str(tmp_path / "list.jsonl")]) == 1
     assert "of p1 are lost on every server" in capsys.readouterr().out
 
 

@@ -78,7 +78,7 @@ end_ms: 30000
 """
 
 
-@pytest.mark.parametrize(("plan", "code"), [(LOST, 6), (UNCREATED, 5)], ids=["allowed loss", "stream never there"])
+@pytest.mark.parametrize(("plan", "code"), [(LOST, 6), (UNCREATED, 6)], ids=["allowed loss", "stream never there"])
 def test_a_saved_history_gets_the_verdict_of_its_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], plan: str, code: int
 ) -> None:
@@ -121,7 +121,7 @@ def test_shrink_keeps_the_release_profile(capsys: pytest.CaptureFixture[str]) ->
     """``shrink --release`` finds the failure of a release, and the shrunk plan names that release."""
     words = ["sim", "shrink", "power_failure", "--seed", "4"]
     assert main(words) == 2
-    assert main([*words, "--release", "nats-2.15", "--json"]) == 3
+    assert main([*words, "--release", "nats-2.15", "--json"]) == 1
     assert json.loads(capsys.readouterr().out)["plan"]["setup"]["profile"] == "nats-2.15"
 
 

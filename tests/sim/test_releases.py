@@ -50,5 +50,5 @@ def test_profile_option_runs_a_scenario_under_another_release(capsys: pytest.Cap
     codes = [main(usual), main([*usual, "--release", "nats-2.15"])]
     verdicts = [msgspec.json.decode(line)["verdict"] for line in capsys.readouterr().out.splitlines()]
 
-    assert codes == [0, 3]
+    assert codes == [0, 1]
     assert verdicts == ["ok", "safety"]

@@ -61,7 +61,7 @@ def test_buggy_example_app_fails_with_a_short_timeline(example: str, capsys: pyt
     code, result = command(capsys, str(EXAMPLES / f"{example}.py"), "--seeds", "50")
 
     failure, cause = MISTAKES[example]
-    assert code == 3
+    assert (code, result["verdict"]) == (1, "safety")
     assert failure in result["timeline"][-1]
     assert any(cause in line for line in result["timeline"])
     assert any("FAULT" in line for line in result["timeline"])
@@ -80,7 +80,7 @@ def test_a_corrected_example_passes(example: str, seeds: int, capsys: pytest.Cap
 def test_a_saved_failure_replays_in_another_process(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Another process with another hash seed sends and receives the same bytes at the same times."""
     plan = tmp_path / "plan.yaml"
-    assert command(capsys, str(EXAMPLES / "retry_without_id.py"), "--out", str(plan))[0] == 3
+    assert command(capsys, str(EXAMPLES / "retry_without_id.py"), "--out", str(plan))[0] == 1
 
     words = [sys.executable, "-m", "refjs", "sim", "replay", str(plan)]
     environment = {**os.environ, "PYTHONHASHSEED": "7"}

@@ -75,7 +75,7 @@ def test_arguments_reach_the_script_and_its_saved_plan(tmp_path: Path, capsys: p
     path, plan = tmp_path / "app.py", str(tmp_path / "plan.yaml")
     path.write_text("import sys\nif __name__ == '__main__': assert sys.argv[1:] != ['-n', 'a b']")
     assert command(capsys, str(path), "--seeds", "1")[0] == 0
-    assert command(capsys, str(path), "--args", "-n 'a b'", "--out", plan)[0] == 3
+    assert command(capsys, str(path), "--args", "-n 'a b'", "--out", plan)[0] == 1
     assert main(["sim", "replay", plan]) == 0
     assert "failed: " in capsys.readouterr().out
     assert main(["sim", "app", str(path), "--args", "'a"]) == 2

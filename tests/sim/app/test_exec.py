@@ -65,7 +65,7 @@ def test_saved_fault_reaches_the_program(
 
     code, result = command(capsys, "--exec", COMMAND, "--plan", str(plan), "--kill")
 
-    assert (code, result["replays"]) == (3, [1, 1])
+    assert (code, result["replays"]) == (1, [1, 1])
     assert SYMPTOMS[kind] in "\n".join(result["timeline"])
     assert len(result["timeline"]) <= 10
 
@@ -74,7 +74,7 @@ def test_saved_fault_reaches_the_program(
 def test_search_saves_a_plan_with_one_fault(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The program passes without faults."""
     options = "--jobs", "3", "--fail-fast", "--out", str(tmp_path / "plan.yaml")
-    assert command(capsys, "--exec", COMMAND, *options)[0] == 3
+    assert command(capsys, "--exec", COMMAND, *options)[0] == 1
     assert len(load_program_plan(tmp_path / "plan.yaml").faults) == 1
 
 
@@ -87,7 +87,8 @@ def test_command_that_does_not_end_is_a_liveness_failure(
     monkeypatch.setattr(search, "REPLAYS", 1)
     options = "--timeout", "4", "--plan", str(plan)
     code, result = command(capsys, "--exec", f"{COMMAND}; sleep 60", *options)
-    assert (code, result["timeline"][-1].endswith("had not ended after 4 s")) == (4, True)
+    assert (code, result["verdict"]) == (1, "liveness")
+    assert result["timeline"][-1].endswith("had not ended after 4 s")
 
 
 @pytest.mark.parametrize("may_kill", [False, True])
@@ -131,4 +132,4 @@ def test_application_that_reads_its_writes_fails_with_the_suggested_option(
 
     code, result = command(capsys, example, "--seeds", "5", *option)
 
-    assert (code, "was written but not read" in result["timeline"][-1]) == (3, True)
+    assert (code, "was written but not read" in result["timeline"][-1]) == (1, True)

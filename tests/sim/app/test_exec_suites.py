@@ -70,7 +70,7 @@ def test_tests_that_fail_without_faults_are_left_out(capsys: pytest.CaptureFixtu
 
     code, result = command(capsys, *run_suite(tests), "--seeds", "2")
 
-    assert (code, sorted(result["left_out"]), result["tests"]) == (3, ["p broken", "p flaky"], 2)
+    assert (code, sorted(result["left_out"]), result["tests"]) == (1, ["p broken", "p flaky"], 2)
     assert [(each["test"], each["failed_seeds"], each["replays"]) for each in result["failures"]] == [
         ("p idle", [0, 1], [3, 3])
     ]
@@ -86,11 +86,11 @@ def test_failure_that_rarely_recurs_is_inconclusive(
     code, result = command(
         capsys, *run_suite(f"report('flaky', run not in {failing})"), "--seeds", "2", "--level", "mild"
     )
-    assert (code, result["verdict"], result["replays"]) == (5, "inconclusive", [recurred, 3])
+    assert (code, result["verdict"], result["replays"]) == (6, "inconclusive", [recurred, 3])
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("silence", "code"), [(0.3, 0), (1.2, 3)])
+@pytest.mark.parametrize(("silence", "code"), [(0.3, 0), (1.2, 1)])
 def test_mild_level_breaks_a_connection_only_in_a_long_silence(
     silence: float, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,7 +101,7 @@ def test_mild_level_breaks_a_connection_only_in_a_long_silence(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("last_whole_run", "code"), [(1, 5), (2, 0)])
+@pytest.mark.parametrize(("last_whole_run", "code"), [(1, 6), (2, 0)])
 def test_search_is_inconclusive_if_most_seeds_skip_tests(
     last_whole_run: int, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -131,7 +131,7 @@ def test_connection_that_waits_for_messages_is_not_broken(busy: bytes, capsys: p
     script = SUITE.replace("began =", f"link.sendall({busy!r}); began =")
     words = "--exec", shlex.join([sys.executable, "-S", "-c", script, "report('idle', is_connected(0.3))"])
     code, result = command(capsys, *words, "--seeds", "1")
-    assert (code, result["faults"], result["failures"]) == (5, 0, [])
+    assert (code, result["faults"], result["failures"]) == (6, 0, [])
 
 
 @pytest.mark.long
@@ -144,7 +144,7 @@ def test_slow_server_delays_a_publish_and_loses_nothing(
         ProgramPlan(faults=(ProgramFault(FaultKind.SLOW_SERVER, "publish", 1, 1_500),)).to_yaml()
     )
     code, result = command(capsys, *run_suite("report('quick', time.monotonic() - began < 1.4)"), "--plan", "plan.yaml")
-    assert (code, [each["test"] for each in result["failures"]]) == (3, ["p quick"])
+    assert (code, [each["test"] for each in result["failures"]]) == (1, ["p quick"])
 
 
 @pytest.mark.long

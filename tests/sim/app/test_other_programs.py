@@ -144,7 +144,7 @@ def test_assertion_that_is_never_raised_again_fails_the_run(tmp_path: Path, wait
 def test_service_that_never_returns_passes_with_stop_after(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The service is ended after the given simulated time."""
     name = application(tmp_path, "await asyncio.sleep(10)\nassert False")
-    assert [command(capsys, name, "--seeds", "1", "--stop-after", each)[0] for each in ("9", "11")] == [0, 3]
+    assert [command(capsys, name, "--seeds", "1", "--stop-after", each)[0] for each in ("9", "11")] == [0, 1]
 
 
 def test_fault_before_the_first_publish_hits_the_streams_leader(tmp_path: Path) -> None:
@@ -182,7 +182,7 @@ def test_requests_with_a_long_timeout_survive_a_pause(tmp_path: Path, server: st
     body = "for name in 'ABC': await js.add_stream(name=name)\nawait asyncio.sleep(3)\n"
     body += "await asyncio.gather(*(js.publish(name, timeout=20) for name in 'ABC'))"
     plan = Plan(23_000, 23_100, (Pause(14_500, 8_000, server),))
-    assert run(load_scenario(application(tmp_path, CONNECT + body)), 0, plan).result.exit_code == 0
+    assert run(load_scenario(application(tmp_path, CONNECT + body)), 0, plan).result.kind == "ok"
 
 
 @pytest.mark.parametrize("server", ["n1", "n2", "n3"])
@@ -223,7 +223,7 @@ def test_unhandled_timeout_is_a_remark_with_only_assertions(tmp_path: Path, caps
     """The search continues with the next seed, and is inconclusive because most seeds end early."""
     body = "await js.add_stream(name='S')\nfor _ in range(30): await js.publish('S', timeout=0.1)"
     code, result = command(capsys, application(tmp_path, CONNECT + body), "--seeds", "3", "--only-assertions")
-    assert (code, "main raised TimeoutError" in str(result["remarks"])) == (5, True)
+    assert (code, "main raised TimeoutError" in str(result["remarks"])) == (6, True)
     assert (result["verdict"], result["ended_early"] >= 2) == ("inconclusive", True)
 
 
@@ -254,7 +254,7 @@ def test_inconclusive_result_counts_early_ends_and_omitted_remarks(
     search = [name, "--seeds", "10", "--only-assertions"]
     remarks = command(capsys, *search)[1]["remarks"]
 
-    assert main(["sim", "app", *search]) == 5
+    assert main(["sim", "app", *search]) == 6
     shown = capsys.readouterr().out
     assert f"{sum(map(len, remarks.values()))} of them ended early" in shown
     assert f"--json lists {len(remarks) - 5} more" in shown

@@ -159,9 +159,9 @@ def test_example_stalls_and_its_correction_passes(example: str) -> None:
     faulty, fixed = (load_scenario(f"{file}:{name}") for name in ("main", "fixed"))
     failing = run(faulty, seed, generate_plan(faulty, seed))
 
-    assert failing.result.exit_code == 4
+    assert failing.result.kind == "liveness"
     assert stall in timeline(failing.plan, failing.history)[-1]
-    assert run(fixed, seed, failing.plan).result.exit_code == 0
+    assert run(fixed, seed, failing.plan).result.kind == "ok"
 
 
 def test_saved_stall_is_a_stall_in_its_replay(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -192,7 +192,7 @@ def test_timeline_tells_a_deletion_and_a_purge_from_a_put(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("pause", "code"), [("99", 4), ("0", 0)])
+@pytest.mark.parametrize(("pause", "code"), [("99", 1), ("0", 0)])
 def test_command_whose_consumer_stops_has_stalled(
     pause: str, code: int, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -205,5 +205,5 @@ def test_command_whose_consumer_stops_has_stalled(
 
     found, result = command(capsys, *words, "--stop-after", "4", "--stall-after", "1")
 
-    assert (found, result["faults"]) == (code, 1)
+    assert (found, result["verdict"], result["faults"]) == (code, "liveness" if code else "ok", 1)
     assert not code or "stopped pulling" in result["timeline"][-1]

@@ -5,9 +5,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from refjs.core.cluster.logs import META
+from refjs.support.exit_codes import Exit
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
+from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.uptimes import deposed_then_reelected_spans
-from sim.checkers.verdict import Exit, Kind, Verdict
+from sim.checkers.verdict import Kind, Verdict
 from sim.histories.records import (
     CONNECTION_BROKE,
     AckConfirmed,
@@ -75,7 +77,7 @@ def test_a_good_history_passes_every_checker() -> None:
 
     assert [v.property_id for v in result.verdicts] == list(PROPERTY_IDS)
     assert [v.findings for v in result.verdicts if not v.ok] == []
-    assert result.exit_code is Exit.OK
+    assert choose_exit_code_of_run(result) is Exit.PASSED
 
 
 class TestLinearizableAppends:
@@ -515,7 +517,7 @@ def test_a_safety_violation_outweighs_a_liveness_violation() -> None:
     both = check_history(history(acked(1, 1, 0, 1), holds("n1", (1, "other"))))
 
     assert {v.kind for v in both.verdicts} == {Kind.OK, Kind.SAFETY, Kind.LIVENESS}
-    assert (both.kind, both.exit_code) == (Kind.SAFETY, Exit.SAFETY)
+    assert (both.kind, choose_exit_code_of_run(both)) == (Kind.SAFETY, Exit.FAILED)
 
 
 class TestCopies:

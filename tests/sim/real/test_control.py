@@ -123,10 +123,10 @@ class InlinePool:
     [
         (Trial, overload, 0, "Examined 2 plans and 0 replays."),
         (fail, fail, 0, "2 failures that the control shares"),
-        (fail, Trial, 3, "1 finding"),
-        (fail_on_plays(1), Trial, 7, "The result is inconclusive. 1 of 2 plans stayed undecided."),
-        (fail, overload, 7, "10 plays did not count."),
-        (overload, Trial, 5, "Only 0 of the 2 plans that a pass needs"),
+        (fail, Trial, 1, "1 finding"),
+        (fail_on_plays(1), Trial, 6, "The result is inconclusive. 1 of 2 plans stayed undecided."),
+        (fail, overload, 6, "10 plays did not count."),
+        (overload, Trial, 6, "Only 0 of the 2 plans that a pass needs"),
     ],
 )
 def test_exit_code_follows_the_comparison(  # noqa: PLR0913, PLR0917 - four cases and three fixtures
@@ -157,4 +157,4 @@ def test_exit_code_follows_the_comparison(  # noqa: PLR0913, PLR0917 - four case
     output = capsys.readouterr()
     assert says in output.err
     counts = [each["counts"] for each in map(json.loads, output.out.splitlines()) if each["confirmed"]]
-    assert counts == ([{"candidate": 6, "control": 0, "rounds": 6}] if code == 3 else [])
+    assert counts == ([{"candidate": 6, "control": 0, "rounds": 6}] if code == 1 else [])

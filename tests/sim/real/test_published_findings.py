@@ -35,5 +35,5 @@ def test_script_starts_nothing_if_one_of_its_ports_is_in_use(tmp_path: Path) -> 
         settings = {"PORT": str(port - 1), "TMPDIR": str(tmp_path), "NATS_SERVER": "false"}
         command = ["bash", str(FOLDER / "undone_purge.sh")]
         done = subprocess.run(command, env=os.environ | settings, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (1, f"Port {port} is in use; set PORT.\n")
+    assert (done.returncode, done.stderr) == (3, f"Port {port} is in use; set PORT.\n")
     assert list(tmp_path.iterdir()) == []

@@ -195,7 +195,7 @@ def test_search_reports_servers_that_forget_their_stores(nats_server_binary: Pat
 
     done = subprocess.run([sys.executable, "-m", "refjs", "sim", "explore", *options], capture_output=True, check=False)
 
-    assert done.returncode == 3, done.stderr
+    assert done.returncode == 1, done.stderr
     finding = next(each for each in map(json.loads, done.stdout.splitlines()) if each["harm"] == "vanished")
     assert Path(finding["report"]).read_text().startswith(f"# {finding['finding']}")
     assert Path(finding["report"]).with_name("reproduce.py").exists()

@@ -73,7 +73,7 @@ def test_the_command_reports_a_loss_and_simulates_its_remedy(
     assert not answer["compared"]
     plan = tmp_path / "out" / "ORDERS-power_all.yaml"
     assert "hunter2" not in printed + plan.read_text()
-    assert main(["sim", "run", "--plan", str(plan)]) == 3
+    assert main(["sim", "run", "--plan", str(plan)]) == 1
 
 
 def test_text_report_names_the_model_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
