@@ -47,13 +47,13 @@ def test_small_sizes_reach_index_page_loading() -> None:
 
 def test_an_idle_compressed_stream_stops_writing_checkpoints(monkeypatch: pytest.MonkeyPatch) -> None:
     """Moving messages out of a sparse segment must not leave another sparse segment, and so repeat for ever."""
-    checkpoint, written = StreamLog.checkpoint, count(1)
+    checkpoint, written = StreamLog._roll_segment, count(1)
 
-    def counted(log: StreamLog) -> None:
+    def counted(log: StreamLog, part_size: int) -> None:
         assert next(written) < 200, "38 messages need about 60 checkpoints"
-        checkpoint(log)
+        checkpoint(log, part_size)
 
-    monkeypatch.setattr(StreamLog, "checkpoint", counted)
+    monkeypatch.setattr(StreamLog, "_roll_segment", counted)
     stream = AddStream(0, replicas=1, config={"compression": "s2"})
     clients = stream, Publish(0, "p1", 30, 5, Ids.NONE, padding=1_000), Publish(0, "p0", 8, 20, subject="orders.a")
 
