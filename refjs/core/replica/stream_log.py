@@ -14,7 +14,6 @@ sequences for the operator (docs/decisions/0020).
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final, final
 
 from refjs.core.consumer.entries import ConfirmSent, Deliver
@@ -585,16 +584,12 @@ class StreamLog(Log[GroupEntry]):
     def checkpoint_at_shutdown(self) -> None:
         """Write a checkpoint at once. ``is_checkpointed`` needs a second one, which must follow an fsync."""
         if self._segments.next_index != self._checkpoint_index:
-            with suppress(LostBodyError):  # Part of the index is damaged, which the next startup reports.
-                finish(compaction.merge_small_segments(self.replica.stream.store, self._segments.usage))
+            finish(compaction.merge_small_segments(self.replica.stream.store, self._segments.usage))
         self.checkpoint()
 
     def _compact_segment(self, most: int) -> None:
         """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
-        try:
-            self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
-        except LostBodyError:  # Part of the index is damaged, which the next startup reports.
-            self._emptied_to = 0
+        self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
         if not self._emptied_to:
             self._sparse = 0
 
