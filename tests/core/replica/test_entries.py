@@ -15,6 +15,7 @@ from refjs.core.replica.metadata_entries import (
 )
 from refjs.core.storage.codec import CorruptData
 from refjs.core.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
+from refjs.core.types.rules_level import RULES_11
 
 FIELDS = ("name", "subject", "seq", "keep", "timestamp", "start", "end", "limit")
 """The fields of the removal entries, listed here because a compiled class does not expose its fields."""
@@ -45,6 +46,7 @@ def test_metadata_snapshot_keeps_the_term_of_a_streams_membership(upload: Upload
         (Purge(b"s", 7, 2, 5), "0103017307020a"),
         (PurgeRange(b"s", 3, 7, 5), "010a017307000a03"),
         (MessageLost(7, 5), "0107070a"),
+        (MessageLost(7, 5, rules=RULES_11), "0114070a"),
         (TrimRange(3, 8, 5), "010b070a03"),
         (TrimPerSubject(3, 8, 2, 5), "010c070a0203"),
         (DeleteConsumer("C"), "030143"),
