@@ -1,14 +1,14 @@
-"""The operations that answer questions from the record of a test server's decisions (``refjs.explain.rules``)."""
+"""The operations that answer questions from the record of a test server's decisions (``refjs.diagnosis``)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from refjs import diagnosis as explaining
 from refjs.control.fields import ControlError, Json
-from refjs.explain import rules as explaining
-from refjs.explain.rules import Decision, Question, QuestionError, Recorder
-from refjs.explain.rules.answer import format_decision
-from refjs.explain.rules.overview import Selection, describe_test_server
+from refjs.diagnosis import Decision, Question, QuestionError, Recorder
+from refjs.diagnosis.answer import format_decision
+from refjs.diagnosis.overview import Selection, describe_test_server
 
 if TYPE_CHECKING:
     from refjs.control.sandbox import Sandbox

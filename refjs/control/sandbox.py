@@ -37,7 +37,7 @@ from refjs.core.types.config import StorageKind
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
-from refjs.explain.rules import Recorder
+from refjs.diagnosis import Recorder
 from refjs.server.log.logs import Log
 
 _DRIFT_MAX: Final = 2 * MILLISECOND

@@ -1,10 +1,9 @@
 """``refjs explain``: finds the cause of a problem on any JetStream server (docs/diagnose-a-server/README.md).
 
-- ``rules`` turns facts into explanations. Test servers use it too, with the facts that they record themselves.
-- ``live`` reads those facts from a running server.
+- ``live`` reads facts from a running server, and ``refjs.diagnosis`` turns them into explanations.
 - ``command`` implements the command.
 """
 
-from refjs.explain.rules import Decision, Explanation, Question, QuestionError, Recorder, explain, overview, suspicious
+from refjs.diagnosis import Decision, Explanation, Question, QuestionError, Recorder, explain, overview, suspicious
 
 __all__ = ["Decision", "Explanation", "Question", "QuestionError", "Recorder", "explain", "overview", "suspicious"]

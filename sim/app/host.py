@@ -24,7 +24,7 @@ from unittest.mock import patch
 from weakref import WeakKeyDictionary
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 from sim.app.databases import Databases
 from sim.app.entry_point import SCRIPT, Main, NotSimulatedError, name_module
 from sim.app.isolation import isolate_application

@@ -13,7 +13,7 @@ from inspect import iscoroutinefunction, signature
 from typing import Any, ClassVar, Final, TextIO, final
 from unittest.mock import patch
 
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 from sim.app.scheduler import Scheduler
 
 _NOISE: Final = re.compile(r"\x1b\[[0-9;]*m| at 0x[0-9a-f]+")

@@ -18,8 +18,8 @@ from refjs.core.types.message import Message
 from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
-from refjs.explain.rules.ack_mistakes import AckSubject
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.ack_mistakes import AckSubject
+from refjs.diagnosis.phrases import printable
 from sim.app.stalls import Conduct, Role, Silence
 
 _LOOK_EVERY: Final = SECOND // 2

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 from weakref import WeakSet
 
 from refjs.core.types.units import SECOND, Nanos
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 from sim.app.stalls import Conduct, Role, Silence
 
 _SHUTDOWN: Final = 5 * SECOND

@@ -17,8 +17,8 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.core.wire.parser import Parser
-from refjs.explain.rules.ack_mistakes import parse_ack_subject
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.ack_mistakes import parse_ack_subject
+from refjs.diagnosis.phrases import printable
 from sim.app.readers import Readers, name_key_removal
 from sim.histories.records import AppEvent
 

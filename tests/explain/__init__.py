@@ -1,1 +1,1 @@
-"""Tests of ``refjs.explain.rules``."""
+"""Tests of ``refjs.diagnosis``."""

@@ -12,7 +12,7 @@ import refjs.explain
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
-from refjs.explain.rules import Question, QuestionError, Recorder, explain, overview, record, suspicious
+from refjs.diagnosis import Question, QuestionError, Recorder, explain, overview, record, suspicious
 from tests.explain.scene import Scene
 from tests.support.virtual_api import received
 

@@ -14,7 +14,7 @@ import msgspec
 
 from refjs.conform.clients.record import FailedError, Harm, Transcript
 from refjs.conform.clients.scenarios import SuiteError, Workload
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 from refjs.support.processes.supervisor import has_process_groups
 
 _LINE_MAX: Final = 4 << 20

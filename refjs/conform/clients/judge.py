@@ -12,7 +12,7 @@ from typing import Final, final
 from refjs.conform.clients.driver import Event
 from refjs.conform.clients.record import FailedError, Harm, ReportedError
 from refjs.conform.clients.servers import CONSUMER, Server
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 
 OBJECT: Final = "".join(f"{number:07} " for number in range(70_000)).strip()
 """The content of the object, which takes five chunks of the default size."""

@@ -21,7 +21,7 @@ from refjs.core.wire import encode, headers
 from refjs.core.wire.client import ClientParser, InfoReceived, MsgReceived
 from refjs.core.wire.operations import Connect, Subscribe, Unsubscribe, Violation
 from refjs.core.wire.parser import Parser
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 
 RETRIES_MAX: Final = 30
 RETRY_SECONDS: Final = 2.5

@@ -16,7 +16,7 @@ from refjs.conform.clients.proxy import Proxy, Rule
 from refjs.conform.clients.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
 from refjs.conform.clients.scenarios import Effect, FrameKind, Scenario, Step
 from refjs.conform.clients.servers import BUCKET, CONSUMER, SUBJECT, Server
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 
 _WITHOUT_DEADLINE: Final = ("kv_keys", "kv_history", "object_put", "object_get", "drain", "drain_consumer", "flush")
 """The operations for which some libraries have no timeout. They may take as long as a recovery."""

@@ -21,7 +21,7 @@ from refjs.conform.clients.session import NO_FRAME, Control, Limits, Session
 from refjs.conform.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
-from refjs.explain.rules.phrases import printable
+from refjs.diagnosis.phrases import printable
 from refjs.support.budget import Budget
 
 _STARTING_SECONDS: Final = 2.0

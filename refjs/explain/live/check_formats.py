@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from refjs.diagnosis.answer import QuestionError
+from refjs.diagnosis.causes import Severity
 from refjs.explain.live.examination import STATUSES, UNKNOWN, Report
 from refjs.explain.live.reader import UnreachableError
-from refjs.explain.rules.answer import QuestionError
-from refjs.explain.rules.causes import Severity
 from refjs.support.terminal import escape_control_chars
 
 _WRONG_USAGE: Final = 2

@@ -9,15 +9,15 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from refjs.core.types.units import Nanos
+from refjs.diagnosis.about_origins import find_domain
+from refjs.diagnosis.answer import Explanation, Question, answer_question, format_decision
+from refjs.diagnosis.effects import group_problems, group_reasons
+from refjs.diagnosis.facts import StreamFacts, UnseenError
+from refjs.diagnosis.phrases import backtick, format_count, join_first_few
+from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_problems
 from refjs.explain.live.listener import Listener
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.monitoring import Monitoring
-from refjs.explain.rules.about_origins import find_domain
-from refjs.explain.rules.answer import Explanation, Question, answer_question, format_decision
-from refjs.explain.rules.effects import group_problems, group_reasons
-from refjs.explain.rules.facts import StreamFacts, UnseenError
-from refjs.explain.rules.phrases import backtick, format_count, join_first_few
-from refjs.explain.rules.problems import dedupe_and_add_fix_commands, find_problems
 
 STATUSES: Final = ("ok", "warning", "critical", "unknown")
 """The status for each exit code, as monitoring checks define them."""

@@ -11,13 +11,13 @@ from refjs.core.jetstream.consumers import acks
 from refjs.core.types.config import ConsumerConfig
 from refjs.core.types.units import Seq
 from refjs.core.wire.client import MsgReceived
+from refjs.diagnosis import ack_mistakes, advice, consumer_log
+from refjs.diagnosis.advice import ACK_SOONER
+from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.phrases import backtick, describe_duration, printable
+from refjs.diagnosis.record import Decision, single_seq_ranges
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.live_facts import LiveFacts
-from refjs.explain.rules import ack_mistakes, advice, consumer_log
-from refjs.explain.rules.advice import ACK_SOONER
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.phrases import backtick, describe_duration, printable
-from refjs.explain.rules.record import Decision, single_seq_ranges
 
 
 @final

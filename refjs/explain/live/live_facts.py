@@ -13,14 +13,9 @@ from typing import Final, NamedTuple, final
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import ConsumerConfig, StreamConfig, StreamSource
 from refjs.core.types.units import SECOND, Nanos, Seq
-from refjs.explain.live import server_rules
-from refjs.explain.live.census import Census
-from refjs.explain.live.fields import Fields
-from refjs.explain.live.monitoring import Monitoring, Reports
-from refjs.explain.live.reader import API, CLIENT_NAME, NoRespondersError, NoResponseError, Read, RequestError
-from refjs.explain.rules.about_origins import find_domain
-from refjs.explain.rules.about_repeats import count_lifetime_repeats
-from refjs.explain.rules.facts import (
+from refjs.diagnosis.about_origins import find_domain
+from refjs.diagnosis.about_repeats import count_lifetime_repeats
+from refjs.diagnosis.facts import (
     ClientCounts,
     ConsumerFacts,
     Contents,
@@ -33,9 +28,14 @@ from refjs.explain.rules.facts import (
     Subscription,
     UnseenError,
 )
-from refjs.explain.rules.phrases import backtick, join_first_few, printable
-from refjs.explain.rules.record import Decision, Record
-from refjs.explain.rules.servers import explain_lost_quorum
+from refjs.diagnosis.phrases import backtick, join_first_few, printable
+from refjs.diagnosis.record import Decision, Record
+from refjs.diagnosis.servers import explain_lost_quorum
+from refjs.explain.live import server_rules
+from refjs.explain.live.census import Census
+from refjs.explain.live.fields import Fields
+from refjs.explain.live.monitoring import Monitoring, Reports
+from refjs.explain.live.reader import API, CLIENT_NAME, NoRespondersError, NoResponseError, Read, RequestError
 
 _MESSAGES_MAX: Final = 2_000
 _BYTES_MAX: Final = 64 << 20

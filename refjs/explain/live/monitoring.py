@@ -17,10 +17,10 @@ from refjs.conform.access import TargetError
 from refjs.conform.link import describe_connection_error
 from refjs.conform.redaction import redact_url
 from refjs.core.types.units import SECOND
+from refjs.diagnosis.phrases import printable
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import Read, Reader, RequestError
 from refjs.explain.live.transport import Route
-from refjs.explain.rules.phrases import printable
 
 _PAGE_MAX: Final = 64 << 20
 _CLOSED: Final = 1

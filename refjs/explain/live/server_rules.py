@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.units import SECOND, Nanos
+from refjs.diagnosis import advice
+from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.phrases import backtick, printable
+from refjs.diagnosis.record import Decision
 from refjs.explain.live.fields import Fields
-from refjs.explain.rules import advice
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.phrases import backtick, printable
-from refjs.explain.rules.record import Decision
 
 _NEARLY_FULL: Final = 0.95
 _RECENT: Final = 600 * SECOND

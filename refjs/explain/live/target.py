@@ -16,11 +16,11 @@ from refjs.conform import json_file
 from refjs.conform.access import Access, TargetError, access_of, parse_seed_or_creds, url_with_login_and_options
 from refjs.conform.redaction import JWT, SEED, redact_url
 from refjs.core.types.units import SECOND, Nanos
+from refjs.diagnosis.phrases import backtick, printable
 from refjs.explain.live import secret_stores
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import API, Reader, Settings, is_single_literal_token
 from refjs.explain.live.transport import ClientLink, Route
-from refjs.explain.rules.phrases import backtick, printable
 from refjs.support.durations import parse_duration_with_days
 
 _Values: TypeAlias = dict[str, str]

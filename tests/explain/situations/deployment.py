@@ -16,10 +16,10 @@ import nats
 from nats.aio.client import Client
 from nats.js import JetStreamContext
 
+from refjs.diagnosis import Question
 from refjs.explain import command
 from refjs.explain.live.examination import Report, answer_or_list_problems
 from refjs.explain.live.live_facts import LiveFacts, Observer
-from refjs.explain.rules import Question
 from refjs.support.processes.cluster_wiring import ClusterWiring
 from refjs.testing import ClusterProcesses, RealServer
 from refjs.testing.peer import ServerProcess

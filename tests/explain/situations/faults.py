@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import nats
 from nats.js.api import ExternalStream, StreamSource
 
-from refjs.explain.rules import Question
+from refjs.diagnosis import Question
 from tests.explain.situations.deployment import Deployment, login_url, retry, write_accounts
 
 PATIENCE = 33

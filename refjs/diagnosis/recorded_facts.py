@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, final
 from refjs.core.jetstream.consumers.push_delivery import PushDelivery
 from refjs.core.stream.search import find_next_message, last_matching_message
 from refjs.core.types.steps import finish
-from refjs.explain.rules.facts import (
+from refjs.diagnosis.facts import (
     ConsumerFacts,
     Contents,
     Facts,
@@ -21,15 +21,15 @@ from refjs.explain.rules.facts import (
     Unacked,
     UnseenError,
 )
-from refjs.explain.rules.servers import Servers, StreamView, list_reachable_peers
+from refjs.diagnosis.servers import Servers, StreamView, list_reachable_peers
 
 if TYPE_CHECKING:
     from refjs.core.consumer.consumer import Consumer
     from refjs.core.jetstream.streams.stream_host import StreamHost
     from refjs.core.types.message import StoredMessage
     from refjs.core.types.units import Nanos, Seq
-    from refjs.explain.rules.record import ClientKey, Decision, Record
-    from refjs.explain.rules.recorder import Recorder
+    from refjs.diagnosis.record import ClientKey, Decision, Record
+    from refjs.diagnosis.recorder import Recorder
 
 
 @final

@@ -16,10 +16,10 @@ from typing import Final, final
 
 from refjs.core.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
 from refjs.core.types.units import SECOND, Nanos, Seq
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
-from refjs.explain.rules.phrases import backtick, describe_duration, format_count, join_first_few
-from refjs.explain.rules.record import Decision, Delivery
+from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
+from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.record import Decision, Delivery
 
 PATIENCE: Final = 30 * SECOND
 """A busy consumer often waits for a moment. Waiting is a problem only after this time."""

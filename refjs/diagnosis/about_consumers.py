@@ -9,13 +9,13 @@ from refjs.core.subject.grammar import matches
 from refjs.core.types.config import AckPolicy, DeliverPolicy, Retention
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Seq
-from refjs.explain.rules import about_repeats, consumer_log
-from refjs.explain.rules.about_blockers import Blockers
-from refjs.explain.rules.about_removals import infer_removal_reason
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.facts import ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
-from refjs.explain.rules.phrases import backtick, describe_duration, format_count, join_first_few
-from refjs.explain.rules.record import CONSUMER_CREATED, Decision, decisions_since_creation
+from refjs.diagnosis import about_repeats, consumer_log
+from refjs.diagnosis.about_blockers import Blockers
+from refjs.diagnosis.about_removals import infer_removal_reason
+from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
+from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.record import CONSUMER_CREATED, Decision, decisions_since_creation
 
 _NOTEWORTHY: Final = (
     *("fault", "late_ack", "malformed_ack", "needless_ack", "nak_ignores_backoff", "redelivered", "terminated"),

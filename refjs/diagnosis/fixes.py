@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
-from refjs.explain.rules.facts import ConsumerFacts, StreamFacts
+from refjs.diagnosis.facts import ConsumerFacts, StreamFacts
 
 _HISTORY_MAX: Final = 64
 """Client libraries refuse a bucket with a longer history."""

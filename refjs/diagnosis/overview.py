@@ -14,13 +14,13 @@ from typing import Final, NamedTuple, final
 from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
 from refjs.core.types.time_text import format_time
 from refjs.core.wire import headers
-from refjs.explain.rules.effects import group_problems
-from refjs.explain.rules.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
-from refjs.explain.rules.phrases import client_label, printable
-from refjs.explain.rules.problems import dedupe_and_add_fix_commands, find_problems
-from refjs.explain.rules.record import Decision, list_with_effects
-from refjs.explain.rules.recorded_facts import RecordedFacts
-from refjs.explain.rules.recorder import Recorder
+from refjs.diagnosis.effects import group_problems
+from refjs.diagnosis.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
+from refjs.diagnosis.phrases import client_label, printable
+from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_problems
+from refjs.diagnosis.record import Decision, list_with_effects
+from refjs.diagnosis.recorded_facts import RecordedFacts
+from refjs.diagnosis.recorder import Recorder
 
 LISTED_MAX: Final = 200
 """The number of problems, of streams, of consumers per stream and of connections that an overview lists."""

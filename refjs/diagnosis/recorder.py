@@ -12,11 +12,11 @@ from refjs.core.engine.observer import Change
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos
 from refjs.core.wire.operations import Operation
-from refjs.explain.rules.client_log import ClientLog
-from refjs.explain.rules.phrases import backtick, join_first_few
-from refjs.explain.rules.record import Decision, Record
-from refjs.explain.rules.servers import Servers
-from refjs.explain.rules.stream_log import StreamLog
+from refjs.diagnosis.client_log import ClientLog
+from refjs.diagnosis.phrases import backtick, join_first_few
+from refjs.diagnosis.record import Decision, Record
+from refjs.diagnosis.servers import Servers
+from refjs.diagnosis.stream_log import StreamLog
 
 
 @final

@@ -5,12 +5,12 @@ from __future__ import annotations
 from refjs.core.types.config import Discard, Retention
 from refjs.core.types.units import Seq
 from refjs.core.wire import headers
-from refjs.explain.rules.about_blockers import PATIENCE
-from refjs.explain.rules.advice import advice_for_eviction
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.facts import Facts, MessageFacts, StreamFacts
-from refjs.explain.rules.phrases import backtick, describe_duration, format_count, join_first_few
-from refjs.explain.rules.record import Decision
+from refjs.diagnosis.about_blockers import PATIENCE
+from refjs.diagnosis.advice import advice_for_eviction
+from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.facts import Facts, MessageFacts, StreamFacts
+from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.record import Decision
 
 
 def find_reached_limit(stream: StreamFacts) -> tuple[str, int] | None:

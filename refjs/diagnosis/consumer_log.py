@@ -12,9 +12,9 @@ from refjs.core.replica.outcomes import ConsumerGone
 from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StreamConfig
 from refjs.core.types.units import MILLISECOND, Nanos, Seq
-from refjs.explain.rules.advice import advice_for_nak
-from refjs.explain.rules.phrases import backtick, describe_duration, format_count, join_first_few
-from refjs.explain.rules.record import ROUTINE_MAX, Decision, Delivery, Record, put_and_evict_oldest, single_seq_ranges
+from refjs.diagnosis.advice import advice_for_nak
+from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.record import ROUTINE_MAX, Decision, Delivery, Record, put_and_evict_oldest, single_seq_ranges
 
 CHECK_UNIT: Final = "Check the unit. The API takes nanoseconds, and each client library has its own convention."
 SHORT: Final[Nanos] = 100 * MILLISECOND

@@ -15,10 +15,10 @@ from refjs.core.jetstream.consumers.reply_subjects import (
 from refjs.core.types.config import AckPolicy
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos, Seq
-from refjs.explain.rules.advice import ACK_SOONER
-from refjs.explain.rules.phrases import backtick, describe_duration
-from refjs.explain.rules.record import Decision, Record, single_seq_ranges
-from refjs.explain.rules.servers import Servers
+from refjs.diagnosis.advice import ACK_SOONER
+from refjs.diagnosis.phrases import backtick, describe_duration
+from refjs.diagnosis.record import Decision, Record, single_seq_ranges
+from refjs.diagnosis.servers import Servers
 
 
 class AckSubject(NamedTuple):

@@ -6,11 +6,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeAlias, final
 
-from refjs.explain.rules.about_removals import explain_retaining_consumers
-from refjs.explain.rules.facts import Facts, StreamFacts, UnseenError
-from refjs.explain.rules.phrases import backtick
-from refjs.explain.rules.problems import dedupe_and_add_fix_commands, find_stream_problems, tag_findings_with_stream
-from refjs.explain.rules.record import Decision
+from refjs.diagnosis.about_removals import explain_retaining_consumers
+from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError
+from refjs.diagnosis.phrases import backtick
+from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_stream_problems, tag_findings_with_stream
+from refjs.diagnosis.record import Decision
 
 _Key: TypeAlias = tuple[str, str, str, str]
 

@@ -9,11 +9,11 @@ from typing import Final
 from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import StreamSource
 from refjs.core.types.units import SECOND
-from refjs.explain.rules.about_blockers import PATIENCE
-from refjs.explain.rules.causes import Severity
-from refjs.explain.rules.facts import Facts, Origin, OriginProbe, StreamFacts
-from refjs.explain.rules.phrases import backtick, describe_duration, join_first_few, printable
-from refjs.explain.rules.record import Decision
+from refjs.diagnosis.about_blockers import PATIENCE
+from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.facts import Facts, Origin, OriginProbe, StreamFacts
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few, printable
+from refjs.diagnosis.record import Decision
 
 _DOMAIN_API: Final = re.compile(r"\$JS\.([^.]+)\.API")
 _SUSPICIOUS_SILENCE: Final = 3 * SECOND
