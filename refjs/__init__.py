@@ -4,6 +4,7 @@
 - ``core`` is the complete, deterministic implementation. It has no clock, randomness, I/O or threads.
 - ``server`` runs the core on real sockets and files (``refjs serve``).
 - ``conform``, ``explain``, ``models`` and ``oracle`` are the commands of those names, and ``cli`` starts them.
+- ``libraries`` tests client libraries (``refjs conform client``).
 - ``control`` (``refjs ctl``) and ``testing`` provide servers for tests.
 - ``diagnosis`` has the rules with which ``explain`` and the test servers explain a server's decisions.
 - ``broker`` and ``raft`` re-export the public API of the core.

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
-from refjs.conform.clients.findings import group_by_cause
-from refjs.conform.clients.record import Harm
-from refjs.conform.clients.scenarios import select_scenarios
-from refjs.conform.clients.suite import Outcome
 from refjs.conform.run import Verdict
+from refjs.libraries.findings import group_by_cause
+from refjs.libraries.record import Harm
+from refjs.libraries.scenarios import select_scenarios
+from refjs.libraries.suite import Outcome
 from tools.tidy import ROOT
 
 CLIENTS = {

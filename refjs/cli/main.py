@@ -166,7 +166,7 @@ def _run_subcommand(name: str, words: list[str]) -> int:
     """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
     is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
-    module = importlib.import_module("refjs.conform.clients.command" if is_client_suite else command.module)
+    module = importlib.import_module("refjs.libraries.command" if is_client_suite else command.module)
     if name == SERVE:
         return int(module.main(words, _run_testing_server))
     return int(importlib.import_module("refjs.cli.subcommand").run(module, [name, *words]))

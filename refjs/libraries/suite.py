@@ -13,15 +13,15 @@ from functools import partial
 from itertools import combinations
 from typing import Final, NamedTuple, final
 
-from refjs.conform.clients.driver import Driver, Event, list_extensions, start_driver
-from refjs.conform.clients.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
-from refjs.conform.clients.scenarios import Scenario, SuiteError
-from refjs.conform.clients.servers import start_server_processes, start_test_server
-from refjs.conform.clients.session import NO_FRAME, Control, Limits, Session
 from refjs.conform.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
 from refjs.diagnosis.phrases import printable
+from refjs.libraries.driver import Driver, Event, list_extensions, start_driver
+from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
+from refjs.libraries.scenarios import Scenario, SuiteError
+from refjs.libraries.servers import start_server_processes, start_test_server
+from refjs.libraries.session import NO_FRAME, Control, Limits, Session
 from refjs.support.budget import Budget
 
 _STARTING_SECONDS: Final = 2.0

@@ -16,19 +16,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.cli.main import main
-from refjs.conform.clients import frames
-from refjs.conform.clients.driver import Event, list_extensions
-from refjs.conform.clients.judge import Application
-from refjs.conform.clients.record import FailedError, Harm, ReportedError
-from refjs.conform.clients.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
-from refjs.conform.clients.session import Limits
-from refjs.conform.clients.suite import Suite
+from refjs.libraries import frames
+from refjs.libraries.driver import Event, list_extensions
+from refjs.libraries.judge import Application
+from refjs.libraries.record import FailedError, Harm, ReportedError
+from refjs.libraries.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
+from refjs.libraries.session import Limits
+from refjs.libraries.suite import Suite
 from refjs.support.budget import Budget
 from tests.support.toolchains import build_driver
 from tests.support.waiting import until
 from tools.client_findings import CLIENTS
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[2]
 BROKEN = [sys.executable, str(Path(__file__).with_name("broken_driver.py"))]
 SHORT = Limits(recovery=4, operation=3, cleanup=0.5)
 DEFECTS = {

@@ -7,7 +7,6 @@ import json
 import re
 from typing import Final
 
-from refjs.conform.clients.scenarios import Effect, FrameKind
 from refjs.control.rules import api_error_by_code
 from refjs.control.traffic import classify_inbound, classify_outbound
 from refjs.core.api_json.delivery_requests import decode_pull_request
@@ -15,6 +14,7 @@ from refjs.core.types.message import Message
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
+from refjs.libraries.scenarios import Effect, FrameKind
 
 _PAYLOAD_MAX: Final = 1 << 20
 

@@ -10,14 +10,14 @@ from typing import Final
 from rich.console import Console
 
 from refjs.conform import command as conform
-from refjs.conform.clients.reports import ClientReport
-from refjs.conform.clients.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
-from refjs.conform.clients.session import Limits
-from refjs.conform.clients.suite import Suite
 from refjs.conform.flags import write_markdown_and_badge
 from refjs.conform.redaction import redact_command
 from refjs.conform.reports import baseline
 from refjs.conform.run import Verdict
+from refjs.libraries.reports import ClientReport
+from refjs.libraries.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
+from refjs.libraries.session import Limits
+from refjs.libraries.suite import Suite
 from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).parents[3] / "drivers" / "python"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "drivers" / "python"))
 import driver
 
 DEFECT, emit = sys.argv[1], driver.emit

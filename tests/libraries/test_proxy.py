@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from refjs.conform.clients.proxy import Proxy
-from refjs.conform.clients.record import Transcript
-from refjs.conform.clients.servers import HOST, Server
+from refjs.libraries.proxy import Proxy
+from refjs.libraries.record import Transcript
+from refjs.libraries.servers import HOST, Server
 
 
 @pytest.mark.parametrize("iterations", range(15))

@@ -10,13 +10,13 @@ from contextlib import suppress
 from itertools import count
 from typing import Final, NamedTuple, final
 
-from refjs.conform.clients import judge
-from refjs.conform.clients.driver import Driver, Event
-from refjs.conform.clients.proxy import Proxy, Rule
-from refjs.conform.clients.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
-from refjs.conform.clients.scenarios import Effect, FrameKind, Scenario, Step
-from refjs.conform.clients.servers import BUCKET, CONSUMER, SUBJECT, Server
 from refjs.diagnosis.phrases import printable
+from refjs.libraries import judge
+from refjs.libraries.driver import Driver, Event
+from refjs.libraries.proxy import Proxy, Rule
+from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
+from refjs.libraries.scenarios import Effect, FrameKind, Scenario, Step
+from refjs.libraries.servers import BUCKET, CONSUMER, SUBJECT, Server
 
 _WITHOUT_DEADLINE: Final = ("kv_keys", "kv_history", "object_put", "object_get", "drain", "drain_consumer", "flush")
 """The operations for which some libraries have no timeout. They may take as long as a recovery."""

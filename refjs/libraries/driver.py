@@ -12,9 +12,9 @@ from typing import IO, Final, Literal, final
 
 import msgspec
 
-from refjs.conform.clients.record import FailedError, Harm, Transcript
-from refjs.conform.clients.scenarios import SuiteError, Workload
 from refjs.diagnosis.phrases import printable
+from refjs.libraries.record import FailedError, Harm, Transcript
+from refjs.libraries.scenarios import SuiteError, Workload
 from refjs.support.processes.supervisor import has_process_groups
 
 _LINE_MAX: Final = 4 << 20

@@ -11,10 +11,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.conform.clients import frames
-from refjs.conform.clients.record import FailedError, Harm, Transcript
-from refjs.conform.clients.scenarios import Effect, FrameKind
-from refjs.conform.clients.servers import HOST, Server
 from refjs.core.subject.grammar import matches
 from refjs.core.types.message import Message
 from refjs.core.wire import encode, headers
@@ -22,6 +18,10 @@ from refjs.core.wire.client import ClientParser, InfoReceived, MsgReceived
 from refjs.core.wire.operations import Connect, Subscribe, Unsubscribe, Violation
 from refjs.core.wire.parser import Parser
 from refjs.diagnosis.phrases import printable
+from refjs.libraries import frames
+from refjs.libraries.record import FailedError, Harm, Transcript
+from refjs.libraries.scenarios import Effect, FrameKind
+from refjs.libraries.servers import HOST, Server
 
 RETRIES_MAX: Final = 30
 RETRY_SECONDS: Final = 2.5
