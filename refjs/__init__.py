@@ -6,6 +6,7 @@
 - ``conform``, ``explain``, ``models`` and ``oracle`` are the commands of those names, and ``cli`` starts them.
 - ``libraries`` tests client libraries (``refjs conform client``).
 - ``control`` (``refjs ctl``) and ``testing`` provide servers for tests.
+- ``conf`` parses the configuration files of nats-server.
 - ``diagnosis`` has the rules with which ``explain`` and the test servers explain a server's decisions.
 - ``broker`` and ``raft`` re-export the public API of the core.
 - ``support`` is shared by the tools.

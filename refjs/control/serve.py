@@ -11,6 +11,7 @@ import time
 from contextlib import suppress
 from typing import Final
 
+from refjs.conf.values import ConfigError
 from refjs.control.http import is_loopback
 from refjs.control.hub import Hub
 from refjs.control.operations import API_PATH, PAGE_PATH, SUBJECT_PREFIX, TOKEN_VARIABLE
@@ -19,7 +20,6 @@ from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands import running
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
-from refjs.server.conf.values import ConfigError
 from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions

@@ -6,7 +6,6 @@ the broker and executes the resulting effects. ``connection`` holds the code sha
 and ``current_config`` holds the one that all of these read.
 
 - ``commands``: nats-server's command line and the ``refjs serve`` process
-- ``conf``: the parser for configuration files
 - ``settings``: the conversion of parsed configuration values to server options
 - ``layers``: the TLS and WebSocket layers between a socket and a connection
 - ``links``: route and leaf node connections to other servers

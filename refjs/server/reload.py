@@ -7,11 +7,11 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final, NamedTuple, TypeVar
 
+from refjs.conf.values import ConfigError
 from refjs.core.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
 from refjs.core.types.sizes import format_size
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import Nanos
-from refjs.server.conf.values import ConfigError
 from refjs.server.greeting import FEATURE_FLAGS
 from refjs.server.links import leafnode_reload
 from refjs.server.log.go_text import go_bool, go_seconds

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict, final
 
 import refjs
+from refjs.conf.values import ConfigError
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.config import SecurityConfig
 from refjs.core.account.external_services import ClaimStore, ExternalServices, Identity, MemoryClaims
@@ -31,7 +32,6 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import ConnId, Nanos, ServerId
 from refjs.server import operators
-from refjs.server.conf.values import ConfigError
 from refjs.server.current_config import CurrentConfig, load_listener_tls
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
 from refjs.server.facts import config_for_monitoring

@@ -12,10 +12,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
+from refjs.conf.parser import parse_text
+from refjs.conf.values import ConfigError, Content, Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.conf.parser import parse_text
-from refjs.server.conf.values import ConfigError, Content, Value
 from sim.whatif.settings import BadSettingsError
 
 _UNSET: Final = "<unset variable>"

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.server.conf.digest import compute_config_digest
-from refjs.server.conf.parser import parse_file, parse_text
-from refjs.server.conf.values import ConfigError, Value
+from refjs.conf.digest import compute_config_digest
+from refjs.conf.parser import parse_file, parse_text
+from refjs.conf.values import ConfigError, Value
 
 Plain: TypeAlias = "str | int | bool | list[Plain] | dict[str, Plain]"
 

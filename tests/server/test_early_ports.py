@@ -9,10 +9,10 @@ from typing import Final
 
 import pytest
 
+from refjs.conf.parser import parse_text
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.early_ports import EarlyPorts, expected_listen_addresses
 from refjs.server.commands.flags import BadFlag, Values, read_flags
-from refjs.server.conf.parser import parse_text
 from refjs.server.listen import bound_port
 
 HOST: Final = "127.0.0.1"

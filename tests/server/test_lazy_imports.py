@@ -124,7 +124,7 @@ def test_ports_open_before_the_settings_are_loaded(tmp_path: Path) -> None:
     config.write_text('listen: "127.0.0.1:-1"\njetstream: true\naccounts { A { users: [{user: a, password: b}] } }\n')
     command = [sys.executable, "-S", "-c", _AT_BIND, "-c", str(config)]
     loaded = subprocess.run(command, capture_output=True, text=True, check=True, env=ENVIRONMENT).stdout.split()
-    assert "refjs.server.conf.parser" in loaded
+    assert "refjs.conf.parser" in loaded
     assert {*_SLOW_TO_LOAD, "refjs.server.options"} & set(loaded) == set()
 
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.values import ConfigError
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.core.types.units import HOUR, SECOND
 from refjs.server.claim_files import FULL, ClaimFiles
-from refjs.server.conf.values import ConfigError
 from refjs.server.identity import ServerKeys
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from refjs.conf.values import ConfigError
 from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,
@@ -32,7 +33,6 @@ from refjs.core.account.config import (
 )
 from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands.command_line import Approve, Refuse, Run, parse_command_line
-from refjs.server.conf.values import ConfigError
 from refjs.server.options import (
     ClusterConfig,
     JetStreamConfig,

@@ -6,10 +6,10 @@ import re
 from dataclasses import replace
 from typing import Final
 
+from refjs.conf.values import ConfigError, Value
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.server.commands.flags import Values
-from refjs.server.conf.values import ConfigError, Value
 from refjs.server.layers import tls
 from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT

@@ -13,7 +13,7 @@ from refjs.server.commands.flags import BadFlag, Values, read_flags
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from refjs.server.conf.values import Value
+    from refjs.conf.values import Value
     from refjs.server.options import ServerOptions
 
     Prepare: TypeAlias = Callable[[Values], dict[str, Value] | None]
@@ -102,7 +102,7 @@ def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) 
 
 
 def _redact_arguments(text: str) -> str:
-    from refjs.server.redaction import redact_secrets  # noqa: PLC0415 - only needed for an error
+    from refjs.support.redaction import redact_secrets  # noqa: PLC0415 - only needed for an error
 
     return redact_secrets(text)
 
@@ -115,7 +115,7 @@ def _test_config(flags: Values) -> Approve | Refuse:
 
 
 def _build_run_action_or_refusal(flags: Values, prepare: Prepare) -> Run | Refuse:
-    from refjs.server.conf.values import ConfigError  # noqa: PLC0415 - --help does not need it
+    from refjs.conf.values import ConfigError  # noqa: PLC0415 - --help does not need it
 
     try:
         return _build_run_action(flags, prepare(flags))

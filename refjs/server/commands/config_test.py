@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.values import ConfigError
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
-from refjs.server.conf.values import ConfigError
 from refjs.server.listen import StartError
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.operators import with_trusted_operators

@@ -21,8 +21,8 @@ from refjs.server.ports import ANY_HOST, DEFAULT_PORT, DEFAULT_ROUTE_PORT, RANDO
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from refjs.conf.values import Value
     from refjs.server.commands.flags import Values
-    from refjs.server.conf.values import Value
     from refjs.server.listen import Sockets
 
 HostPort: TypeAlias = tuple[str, int]
@@ -46,7 +46,7 @@ class EarlyPorts:
         gc.disable()  # Imported modules are never freed, so garbage collection would only slow down startup.
         parsed = None
         if flags.texts.get("config"):
-            from refjs.server.conf.parser import parse_file
+            from refjs.conf.parser import parse_file
 
             parsed = parse_file(flags.texts["config"], os.environ)
         self.reuse_or_open_sockets(expected_listen_addresses(flags, parsed))
@@ -97,7 +97,7 @@ def expected_listen_addresses(flags: Values, parsed: dict[str, Value] | None) ->
 
 def _read_listener_addresses(parsed: dict[str, Value]) -> dict[str, HostPort] | None:
     """Return the addresses in a configuration file, by listener. Return None if an address is invalid."""
-    from refjs.server.conf.values import Value
+    from refjs.conf.values import Value
     from refjs.server.settings.addresses import read_leafnode_address, read_listen_address, read_monitor_addresses
     from refjs.server.settings.block import Block, Notes
 

@@ -19,10 +19,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
+from refjs.conf.values import ConfigError
 from refjs.core.types.log_line import Level
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
-from refjs.server.conf.values import ConfigError
 from refjs.server.event_loop import NO_FILE
 from refjs.server.listen import Sockets, StartError
 from refjs.server.log.logs import Log

@@ -13,8 +13,8 @@ from refjs.core.account.config import GLOBAL
 from refjs.core.types.time_text import format_duration
 from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
-from refjs.server.redaction import REDACTED
 from refjs.server.settings.urls import redact_url
+from refjs.support.redaction import REDACTED
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
 

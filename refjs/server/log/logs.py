@@ -13,7 +13,7 @@ from typing import Final, TextIO, final
 from refjs.core.types.log_line import Level
 from refjs.core.types.quoting import escape_unprintable
 from refjs.server.log.json_lines import json_line
-from refjs.server.redaction import redact_secrets
+from refjs.support.redaction import redact_secrets
 
 _MODE: Final = 0o640
 _MICROSECONDS: Final = 1_000_000

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.values import Value
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import NO_LIMIT, AccountConfig, AccountLimits, JetStreamLimits
 from refjs.core.subject.grammar import is_valid_literal
 from refjs.core.types.quoting import go_quote
-from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, format_value_like_go, go_type_name, iter_map_entries
 from refjs.server.settings.mappings import parse_subject_mappings
 from refjs.server.settings.rights import parse_permissions

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from refjs.conf.values import Value
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import CalloutConfig, Permissions, UserConfig
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.conf.values import Value
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, wrong_type_message
 from refjs.server.settings.rights import parse_permissions
 from refjs.server.settings.users import parse_users

@@ -13,10 +13,10 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, assert_never, final
 
+from refjs.conf.values import Content, Date, Location, Value
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.conf.values import Content, Date, Location, Value
-from refjs.server.redaction import REDACTED, redact_secrets
+from refjs.support.redaction import REDACTED, redact_secrets
 
 if TYPE_CHECKING:
     from refjs.server.options import NotServed

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.values import Value
 from refjs.core.account.config import Permissions
-from refjs.server.conf.values import Value
 from refjs.server.options import ClusterConfig
 from refjs.server.ports import ANY_HOST
 from refjs.server.settings.addresses import read_listen_address

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from refjs.conf.values import Location
 from refjs.core.account.config import AccountConfig
 from refjs.core.account.sharing_rules import find_import_export_errors
 from refjs.core.subject.account_hash import EXPORTER, OWN, AccountHashError, expand_hash_placeholders
 from refjs.core.types.quoting import go_quote
-from refjs.server.conf.values import Location
 from refjs.server.settings.block import Notes
 
 

@@ -6,14 +6,13 @@ import os
 import re
 from typing import Final
 
+from refjs.conf.values import Location, Value
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
 from refjs.core.account.config import UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
 from refjs.server.ports import ANY_HOST
-from refjs.server.redaction import REDACTED
 from refjs.server.settings.addresses import read_leafnode_address
 from refjs.server.settings.authorization import parse_auth_timeout
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, go_type_name, wrong_type_message
@@ -21,6 +20,7 @@ from refjs.server.settings.cluster import compression, write_timeout
 from refjs.server.settings.rights import parse_subjects
 from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.urls import parse_url, redact_url
+from refjs.support.redaction import REDACTED
 
 _VERSION: Final = re.compile("([0-9]+)[.]([0-9]+)[.]([0-9]+)(-[0-9A-Za-z.-]+)?")
 _OLDEST: Final = (2, 8)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.values import Value
 from refjs.core.account.config import GLOBAL, MappingConfig, MapTarget
 from refjs.core.account.mapping import find_mapping_error
 from refjs.core.subject.account_hash import OWN, AccountHashError, expand_hash_placeholders
@@ -11,7 +12,6 @@ from refjs.core.subject.functions import parse_integer
 from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.subject.transform import parse_transform
 from refjs.core.types.quoting import go_quote
-from refjs.server.conf.values import Value
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, iter_map_entries, wrong_type_message
 
 _ALL: Final = 100

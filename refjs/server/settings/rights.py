@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.values import Value
 from refjs.core.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
-from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, format_value_like_go, go_type_name, invalid_duration_message
 
 _DEFAULT_RULE: Final = ResponseRule()

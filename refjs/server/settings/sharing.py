@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final, NamedTuple, final
 
+from refjs.conf.values import Value
 from refjs.core.account.config import (
     LatencyConfig,
     ResponseType,
@@ -18,7 +19,6 @@ from refjs.core.types.digits import parse_u64
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import MINUTE, Nanos
-from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, go_type_name
 
 _RESPONSES: Final = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from refjs.conf.values import Value
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from refjs.server.conf.values import Value
 from refjs.server.layers import tls as contexts
 from refjs.server.layers import tls_files
 from refjs.server.options import TlsConfig

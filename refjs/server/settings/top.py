@@ -6,6 +6,9 @@ import os
 from dataclasses import replace
 from typing import Final
 
+from refjs.conf.digest import compute_config_digest
+from refjs.conf.parser import encoding_hint, parse_file
+from refjs.conf.values import ConfigError, Location, Value
 from refjs.core.account.config import (
     GLOBAL,
     SYSTEM,
@@ -19,9 +22,6 @@ from refjs.core.types.profile import DEFAULT
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.conf.digest import compute_config_digest
-from refjs.server.conf.parser import encoding_hint, parse_file
-from refjs.server.conf.values import ConfigError, Location, Value
 from refjs.server.options import (
     MAX_CONTROL_LINE,
     MAX_PAYLOAD,

@@ -17,7 +17,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from refjs.server.conf.values import ConfigError
+from refjs.conf.values import ConfigError
 from refjs.server.listen import StartError
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.settings.check import check

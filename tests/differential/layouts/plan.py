@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeAlias, final
 
+from refjs.conf.parser import parse_file
+from refjs.conf.values import Value
 from refjs.core.account.config import GLOBAL, AccountConfig, UserConfig
-from refjs.server.conf.parser import parse_file
-from refjs.server.conf.values import Value
 from refjs.server.settings.top import read_config
 from tests.differential.layouts import claims
 from tests.differential.layouts.catalogue import Auth, Layout

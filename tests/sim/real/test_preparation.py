@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from refjs.cli.main import main
+from refjs.conf.parser import parse_text
 from refjs.core.types.rng import Rng
-from refjs.server.conf.parser import parse_text
 from sim import faults as f
 from sim.bad_input import BadInputError
 from sim.checkers.scope import unchecked_properties

@@ -10,8 +10,8 @@ from random import Random
 import pytest
 
 from refjs.cli.main import main
+from refjs.conf import parser
 from refjs.core.types.units import SECOND
-from refjs.server.conf import parser
 from sim.whatif.settings import BadSettingsError
 from tests.sim.whatif.test_inputs import info, read
 

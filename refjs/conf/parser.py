@@ -12,9 +12,9 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple, final
 
-from refjs.server.conf.lexer import tokenize
-from refjs.server.conf.tokens import Kind, Token
-from refjs.server.conf.values import ConfigError, Content, Date, Location, Value
+from refjs.conf.lexer import tokenize
+from refjs.conf.tokens import Kind, Token
+from refjs.conf.values import ConfigError, Content, Date, Location, Value
 
 _SUFFIXES: Final = "kmgtpe"
 _DIGITS: Final = re.compile("[0-9]+")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.server.redaction import redact_secrets
+from refjs.support.redaction import redact_secrets
 
 
 class Location(NamedTuple):
