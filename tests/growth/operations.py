@@ -190,6 +190,10 @@ def _keep_writing(state: State) -> None:
     """Write enough for a checkpoint, whose distance grows with its size."""
     state.net.heal()
     state.publish(("s.new.x", b"", bytes(1024)) for _ in range(state.size // 3))
+    # Consumers make a checkpoint large, and one that is due waits some turns for its pages.
+    for _ in range(state.size // 3 if state.setup.direction in ("consumers", "pending") else 0):
+        state.client.pub("s.new.x", bytes(2048))
+        state.net.run(MILLISECOND // 10)
 
 
 def _change_leader(state: State) -> None:

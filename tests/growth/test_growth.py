@@ -19,7 +19,15 @@ pytestmark = [
 
 _FORMER_FAULTS: Final = {
     Setup("bytes"): ["pull, everything", "direct get, batch"],
-    Setup("pending", retention="interest"): ["consumer delete", "ack all"],
+    Setup("pending", retention="interest"): [
+        "consumer delete",
+        "ack all",
+        "ack, oldest in progress",
+        "consumer update, ack_wait",
+    ],
+    Setup("consumers"): ["stream delete, waiting pulls"],
+    Setup("consumers", replicas=3): ["step down"],
+    Setup("streams", replicas=3): ["account info", "meta step down"],
     Setup("subjects"): [
         "consumer create, last_per_subject",
         "stream info, some subjects",

@@ -109,6 +109,7 @@ def test_handover_in_several_turns_moves_every_waiting_pull() -> None:
 
 
 @pytest.mark.req("CLU-RD-004")
+@pytest.mark.long
 @pytest.mark.parametrize("lost_part", [None, 0, 2, 5])
 def test_list_in_parts_replaces_the_known_consumers_only_if_it_is_whole(lost_part: int | None) -> None:
     """A restarted server knows all consumers of a stream, or none if it has missed a part of the list."""
