@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any, Final
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import random_trace
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.trace import Trace
+from refjs.conform.traces.trace import Trace, read
 from refjs.core.engine.logs import LocalLogs
 from refjs.core.replica.stream_log import StreamLog
 from tests.search import flips
@@ -61,3 +62,9 @@ def test_judge_fails_a_server_that_writes_no_checkpoint(kind: str, monkeypatch: 
     monkeypatch.setattr(LocalLogs, "prepare_restart", LocalLogs.flush)
     monkeypatch.setattr(StreamLog, "needs_checkpoint", lambda _: False)
     assert any(flips.decide(_use_stream(kind), seed).failure for seed in range(5))
+
+
+def test_shutdown_writes_a_checkpoint_after_messages_that_compaction_has_moved() -> None:
+    """Otherwise, damage to such a message looks like a damaged end of the log, which skips sequences."""
+    found = read(Path(__file__).with_name("found") / "flips-compaction-before-shutdown.json")
+    assert flips.decide(found, 58).failure == ""

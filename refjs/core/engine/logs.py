@@ -396,7 +396,7 @@ class LocalLogs(Logs):
         for log in self._streams.values():
             log.write()  # A paused log may be in the middle of a checkpoint.
         for _ in range(2):  # The second checkpoint stands in for the first, and must not become durable before it.
-            due = [log for log in self._streams.values() if not log.is_checkpointed()]
+            due = [log for log in self._streams.values() if log.needs_checkpoint_at_shutdown()]
             if due:
                 self.disk.sync_now()
             for log in due:

@@ -107,6 +107,7 @@ class StreamLog(Log[GroupEntry]):
         "_failure",
         "_fallback_index",
         "_flushed_to",
+        "_has_moved",
         "_headroom",
         "_is_paused",
         "_is_touched",
@@ -174,6 +175,8 @@ class StreamLog(Log[GroupEntry]):
         self._sparse = 0
         """The number of the segment that is being compacted, or 0 if there is none."""
         self._emptied_to: Seq = 0
+        self._has_moved = False
+        """Whether compaction has moved messages since the newest checkpoint."""
         self._flushed_to = 0
         """The index of the first entry that was proposed after the last flush."""
         self._postponed = 0
@@ -496,6 +499,10 @@ class StreamLog(Log[GroupEntry]):
         """
         return self._ended or self._is_paused or self._segments.next_index in (self._fallback_index, 1)
 
+    def needs_checkpoint_at_shutdown(self) -> bool:
+        """Return whether a restart would replay an entry, or could take damage to a moved message for a lost entry."""
+        return not self.is_checkpointed() or (self._has_moved and not self._ended and not self._is_paused)
+
     def needs_checkpoint(self) -> bool:
         return not self.is_checkpointed() and self._checkpoint_size <= TIMED_CHECKPOINT_MAX
 
@@ -572,6 +579,7 @@ class StreamLog(Log[GroupEntry]):
         paging.save_all(stream.store)
         segments.usage.record_end_index_and_seq(segments.number, segments.next_index, stream.store.last_seq)
         segments.advance()
+        self._has_moved = False
         checkpoint = self.replica.index()
         self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
         self._checkpoint_size = len(checkpoint)
@@ -589,6 +597,7 @@ class StreamLog(Log[GroupEntry]):
 
     def _compact_segment(self, most: int) -> None:
         """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
+        self._has_moved = True
         self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
         if not self._emptied_to:
             self._sparse = 0
