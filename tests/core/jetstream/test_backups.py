@@ -269,6 +269,17 @@ def _consumer(name: bytes, **state: object) -> bytes:
     return archive.encode_record(b"consumers/" + name, EPOCH, 0, 0, json.dumps(body).encode())
 
 
+@pytest.mark.req("STR-RST-003")
+def test_consumer_that_a_backup_repeats_is_restored_once() -> None:
+    """The stream counts the consumer once."""
+    client = connect(VirtualServer())
+    target = _start_restore(client)
+    backup = archive.MAGIC + archive.encode_record(b"state.json", EPOCH, 0, 0, b"{}") + 2 * _consumer(b"C")
+    frame = s2.MARK + s2.encode_uncompressed_frame(backup + archive.END)
+    client.send(wire.pub(target, frame, b"answer") + wire.pub(target, b"", b"answer"))
+    assert json.loads(received(client)[-1].payload)["state"]["consumer_count"] == 1
+
+
 _TOO_FAR: Final = {"consumer_seq": 1, "stream_seq": (1 << 64) - 1}
 
 

@@ -238,7 +238,8 @@ class BackupReader:
         ``store`` must already contain the messages from all earlier log entries of the restore.
         """
         stored = {message.seq for message in self._messages}
-        consumers = [_encode_restored_consumer(name, backup, store, stored, now) for name, backup in self._consumers]
+        latest = dict(self._consumers).items()  # A replica would count a repeated name twice.
+        consumers = [_encode_restored_consumer(name, backup, store, stored, now) for name, backup in latest]
         return RestorePart(self._messages, self._last_seq, consumers, now, more=False)
 
 
