@@ -33,6 +33,8 @@ E = TypeVar("E")
 
 _LARGE: Final = 64 << 20
 """The size in bytes at which a Raft log is considered for compaction, regardless of its number of entries."""
+_JOURNAL_MAX: Final = 4096
+"""The number of applied entries after which the sequence journal is written without waiting for its periodic flush."""
 _LARGE_INDEX: Final = 16 << 20
 """The compaction threshold in bytes for the Raft log of a stream.
 
@@ -439,6 +441,8 @@ class GroupLog(Log[E], Generic[E]):
             terms.pop()
         if self._journal is not None:
             self._journal.pending.append((index, terms[-1][1], before, after))
+            if len(self._journal.pending) >= _JOURNAL_MAX:
+                self._group.stream_body_store.flush_journal()
 
     def needs_checkpoint(self) -> bool:
         group = self._group
