@@ -46,6 +46,7 @@ def _measure_files(disk: SimDisk) -> int:
 
 @pytest.mark.req("STR-MDEL-001")
 def test_secure_delete_writes_its_checkpoints_in_parts_and_is_answered_when_erased() -> None:
+    """No turn writes a whole checkpoint, and the message is gone from the disk when the response is sent."""
     server, client, disk = _fill_and_request("STREAM.MSG.DELETE.S", seq=_SECRET_SEQ)
     sizes = [_measure_files(disk)]
     while not (answers := received(client)):
@@ -61,6 +62,7 @@ def test_secure_delete_writes_its_checkpoints_in_parts_and_is_answered_when_eras
 @pytest.mark.req("STR-MDEL-001")
 @pytest.mark.parametrize("fate", [None, *Fate])
 def test_stop_after_any_turn_of_a_secure_delete_loses_no_other_message(fate: Fate | None) -> None:
+    """The server stops after each turn of the erasure, cleanly or with a power failure."""
     for turns in count():
         server, client, disk = _fill_and_request("STREAM.MSG.DELETE.S", seq=_SECRET_SEQ)
         for _ in range(turns):
@@ -83,6 +85,7 @@ def test_stop_after_any_turn_of_a_secure_delete_loses_no_other_message(fate: Fat
 
 @pytest.mark.req("STR-MDEL-001")
 def test_write_error_in_a_later_part_of_a_checkpoint_sends_no_success() -> None:
+    """The client is not told that the message was erased."""
     server, client, disk = _fill_and_request("STREAM.MSG.DELETE.S", seq=_SECRET_SEQ)
     server.run_next_turn()
     disk.full = True

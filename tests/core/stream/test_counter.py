@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from refjs.core.stream import counter
 from refjs.core.stream.counter_sources import HEADER, build_sourced_increment
 from refjs.core.stream.entries import Publish
+from refjs.core.stream.lost_totals import LostTotals
 from refjs.core.types.message import StoredMessage
 from refjs.core.wire import headers
 
@@ -49,7 +50,7 @@ def test_sourced_counter_keeps_only_valid_entries_of_the_sources_header(written:
     block = headers.build(b"", [(HEADER, written)])
     last = StoredMessage(1, 0, b"a", len(block), block + b'{"val":"1"}')
     copied = headers.build(b"", [(b"Nats-Incr", b"2"), (b"Nats-Stream-Source", b"O 1 > > a")])
-    entry = build_sourced_increment(last, Publish(b"a", len(copied), copied + b'{"val":"2"}', 0))
+    entry = build_sourced_increment(last, Publish(b"a", len(copied), copied + b'{"val":"2"}', 0), LostTotals())
     assert isinstance(entry, Publish)
     assert entry.body[entry.header_size :] == b'{"val":"3"}'
     assert headers.get(entry.body, HEADER) == b'{"O":{"a":"2"}%b}' % kept

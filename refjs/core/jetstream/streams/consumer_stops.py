@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.consumers.pull_requests import pull_subject
+from refjs.core.jetstream.streams.rare_entries import ServedStream
 from refjs.core.types.steps import Steps
-
-if TYPE_CHECKING:
-    from refjs.core.jetstream.streams.stream_host import StreamHost
 
 _STOP_WORK: Final = 4
 
@@ -21,7 +19,7 @@ def stop_consumers(hosts: dict[str, ConsumerHost], reason: str) -> Steps[None]:
         yield _STOP_WORK
 
 
-def stop_deleted_consumers(stream: StreamHost, hosts: dict[str, ConsumerHost]) -> Steps[None]:
+def stop_deleted_consumers(stream: ServedStream, hosts: dict[str, ConsumerHost]) -> Steps[None]:
     """Stop the consumers of a deleted stream, and announce their deletion (STR-DEL-001)."""
     for name in stream.replica.consumers | hosts:  # A half-applied deletion has left only the host.
         if name in hosts:  # A new leader may not have started all of them yet.

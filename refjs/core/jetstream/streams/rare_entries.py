@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import assert_never
 
+from refjs.core.account.account import Account
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
@@ -51,6 +52,7 @@ from refjs.core.types.units import Seq
 class ServedStream(SweptStream):
     """What the follow-up of a rare entry needs from the stream's host."""
 
+    account: Account
     consumers: dict[str, ConsumerHost]
     expiry: ExpiryTimer
     scheduler: Scheduler
