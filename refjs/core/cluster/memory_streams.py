@@ -27,7 +27,6 @@ from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.write_ahead_log import Wal
-from refjs.core.types.plain import encode_config
 
 _ALWAYS_ON_DISK: Final = ("/ballot.a", "/ballot.b", "/since")
 _SPARE_ENTRIES: Final = 64
@@ -170,7 +169,7 @@ class MemoryStreamFiles:
         entry: GroupEntry
         if consumer is not None and not (consumer.config.mem_storage or consumer.config.direct):
             self._consumers.add(name)
-            entry = CreateConsumer(name, encode_config(consumer.config), consumer.created)
+            entry = CreateConsumer(name, consumer.encode_config(), consumer.created)
         elif name in self._consumers:
             self._consumers.remove(name)
             entry = DeleteConsumer(name)
