@@ -1,4 +1,4 @@
-"""The simulator's judge accepts the traces on which it once raised a false alarm."""
+"""The simulator's judge accepts the traces that it once failed."""
 
 from __future__ import annotations
 
@@ -16,3 +16,13 @@ def test_restart_may_delay_a_deletion_for_inactivity_by_exactly_the_tolerance() 
     """The restart delays the advisory by 30 ms, and the simulated network adds another millisecond."""
     found = trace.read(Path(__file__).with_name("found") / "simulator-inactivity-shift-at-tolerance.json")
     assert simulator.decide(found, 21).failure == ""
+
+
+@pytest.mark.long
+@pytest.mark.req("STR-SRC-007")
+def test_source_of_an_interest_stream_is_connected_before_the_first_client_after_a_power_failure() -> None:
+    """The creation of the source's durable consumer needs an fsync of its own."""
+    found = trace.read(
+        Path(__file__).with_name("found") / "simulator-source-of-interest-stream-after-power-failure.json"
+    )
+    assert simulator.decide(found, 10).failure == ""

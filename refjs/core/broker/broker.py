@@ -395,16 +395,21 @@ class Broker:
             except UnreadableMessage as error:  # The remaining timers fire in the next turn, which is due at once.
                 self._handle_disk_error(error)
             self._run_pending_work()
-        if self._fsyncs.held_bytes > _HELD_BYTES_MAX or (self._is_first_turn and self._has_unsynced_recovery()):
+        if self._fsyncs.held_bytes > _HELD_BYTES_MAX:
             self._sync_and_release_messages()
             self._run_pending_work()
+        if self._is_first_turn:
+            self._is_first_turn = False
+            self._sync_recovered_streams()
 
-    def _has_unsynced_recovery(self) -> bool:
-        """Return whether the recovered streams await an fsync, which their mirrors need before the first client."""
-        self._is_first_turn = False
-        if self.engine.cluster_view.is_standalone:
-            self._write_jetstream_changes()
-        return self._fsyncs.needed > self._fsyncs.synced
+    def _sync_recovered_streams(self) -> None:
+        """Do the fsyncs that mirrors and sources wait for, so that they are connected before the first client."""
+        for _ in range(2):  # The first releases their requests, and the second the creation of a durable consumer.
+            if self.engine.cluster_view.is_standalone:
+                self._write_jetstream_changes()
+            if self._fsyncs.needed > self._fsyncs.synced:
+                self._sync_and_release_messages()
+                self._run_pending_work()
 
     def _run_pending_work(self) -> None:
         """Deliver the server's internal messages and run the scheduled workers until no work or no budget remains."""
