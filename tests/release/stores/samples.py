@@ -28,7 +28,7 @@ from tests.support.cluster_net import ClusterNet, cluster
 KINDS: Final = ("alone", "alone-encrypted", "cluster", "cluster-encrypted", "cluster-in-memory")
 _FEW: Final = 2048
 """More messages than this are removed in several steps."""
-_VOLATILE: Final = frozenset({"ts", "cluster", "last_active"})
+_VOLATILE: Final = frozenset({"ts", "cluster", "active", "last_active"})
 
 Json = Any
 Ask = Callable[[str, bytes, bytes], MsgReceived | None]
@@ -194,7 +194,7 @@ def use_format_10(ask: Ask, kept_as: Json) -> None:
 
 
 def use_format_11(ask: Ask, kept_as: Json) -> None:
-    """Store confirmed deliveries, and an ack under the policy ``all``. The copies above have their origins' times."""
+    """Store confirmed deliveries, an ack under the policy ``all``, and a mirror that has only skipped sequences."""
     assert "error" not in api(ask, "STREAM.CREATE.SENT", {"name": "SENT", "retention": "interest", **kept_as})
     for policy in ("none", "all"):
         consumer = {"durable_name": policy, "ack_policy": policy}
@@ -207,6 +207,12 @@ def use_format_11(ask: Ask, kept_as: Json) -> None:
     assert last is not None
     ask(last.reply.decode(), b"+ACK", b"")
     assert any(api(ask, "STREAM.INFO.SENT")["state"]["messages"] == 1 for _ in range(1000))
+
+    assert "error" not in api(ask, "STREAM.CREATE.PURGED", {"name": "PURGED", **kept_as})
+    ask("PURGED", b"", b"")
+    assert api(ask, "STREAM.PURGE.PURGED")["purged"] == 1
+    assert "error" not in api(ask, "STREAM.CREATE.SKIPS", {"name": "SKIPS", "mirror": {"name": "PURGED"}, **kept_as})
+    assert any(api(ask, "STREAM.INFO.SKIPS")["state"]["last_seq"] == 1 for _ in range(2000))
 
 
 def leave_strays(ask: Ask, kept_as: Json) -> None:
