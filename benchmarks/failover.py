@@ -30,7 +30,7 @@ from benchmarks.cases import ROOT
 from benchmarks.cluster import pause
 from benchmarks.generated import put
 from benchmarks.simulated_cluster import LargeCluster
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess

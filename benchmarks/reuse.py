@@ -38,7 +38,7 @@ RECORDS: Final = (
     "refjs.core.jetstream.consumers.acks",
     "refjs.core.jetstream.consumers.reply_subjects",
     "refjs.core.raft.messages",
-    "refjs.core.cluster.events",
+    "refjs.core.cluster.routes.events",
 )
 """Modules whose final classes with slots are no part of any circle."""
 

@@ -6,10 +6,10 @@ import json
 from itertools import permutations
 from typing import Final, assert_never, final
 
-from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, SendPeer
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, SendPeer
 from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,

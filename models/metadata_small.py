@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.core.cluster.membership_change import Change, can_continue_as_sole_voter, next_membership_step
+from refjs.core.cluster.groups.membership_change import Change, can_continue_as_sole_voter, next_membership_step
 from refjs.core.jetstream.api.stream_moves import make_cancel_move_entry, make_move_entry
 from refjs.core.raft.messages import Members, Peers
 from refjs.core.replica.metadata_entries import (

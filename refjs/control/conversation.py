@@ -21,7 +21,7 @@ from refjs.control.traffic import Traffic
 from refjs.core.account.connection_kind import ConnectionKind
 from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.events import NodeEffect, NodeEvent
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent
 from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CloseConnection, ConnectionOpened, Received, Send
 from refjs.core.subject.grammar import matches

@@ -16,10 +16,10 @@ from refjs.control.disk import VolatileDisk
 from refjs.control.http import HttpApi
 from refjs.core.broker.broker import Broker
 from refjs.core.broker.monitoring.pages import Answer
-from refjs.core.cluster.events import NodeEffect, NodeEvent, SendPeer
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, SendPeer
 from refjs.core.cluster.weakening import Weakening
 from refjs.core.engine.events import (
     CloseConnection,

@@ -12,7 +12,7 @@ from refjs.control.fields import ControlError, Json, unknown_name_error
 from refjs.control.member import Member
 from refjs.control.rules import Action, Rule, api_error_by_code, check
 from refjs.control.sandbox import Outage, Sandbox, leader_of
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.types.config import Placement
 from refjs.core.types.guarantee import Guarantee

@@ -28,8 +28,8 @@ from refjs.control.reactions import Reactions
 from refjs.control.rules import Rule
 from refjs.control.snapshot_file import Snapshot
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster import codec
-from refjs.core.cluster.events import PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.routes import codec
+from refjs.core.cluster.routes.events import PeerFound, PeerLost, PeerReceived, SendPeer
 from refjs.core.cluster.weakening import list_stream_hosts
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.jetstream.streams.stream_host import StreamHost

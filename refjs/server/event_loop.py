@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar, assert_never, final
 
-from refjs.core.cluster.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
 from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import (
     CheckPassword,

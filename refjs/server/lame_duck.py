@@ -6,7 +6,7 @@ import asyncio
 import random
 from typing import Final
 
-from refjs.core.cluster.events import Retiring
+from refjs.core.cluster.routes.events import Retiring
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced
 from refjs.core.types.units import SECOND, Nanos

@@ -447,7 +447,7 @@ class Server:
         """Create the ``Routes`` object for the cluster, without accepting or opening any routes yet."""
         import secrets
 
-        from refjs.core.cluster.hello import Hello
+        from refjs.core.cluster.routes.hello import Hello
         from refjs.server.links.routes import Routes
 
         if self.options.jetstream and not config.routes:

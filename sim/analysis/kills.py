@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from sim.histories.history import History
 from sim.histories.records import Began, Mark, Marked
 from sim.plans.actions import Converse, Play

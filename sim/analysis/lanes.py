@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import final
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import Nanos
 from sim.checkers.evidence import Evidence
 from sim.histories.records import Mark, Marked

@@ -7,8 +7,8 @@ from collections import Counter
 from itertools import pairwise
 from typing import Final
 
-from refjs.core.cluster.handover import PAUSE_TIMEOUT
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.clients.handover import PAUSE_TIMEOUT
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MILLISECOND, Nanos
 from sim.checkers.evidence import DELETIONS, Evidence, Publish, describe_pull_request
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings

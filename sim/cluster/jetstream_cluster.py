@@ -16,8 +16,13 @@ from typing import Final, assert_never, final
 
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster import codec
-from refjs.core.cluster.events import (
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.node import Node
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes import codec
+from refjs.core.cluster.routes.events import (
     NodeEffect,
     NodeEvent,
     PeerFound,
@@ -27,12 +32,7 @@ from refjs.core.cluster.events import (
     Retiring,
     SendPeer,
 )
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
-from refjs.core.cluster.node import Node
-from refjs.core.cluster.options import ClusterOptions
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.cluster.weakening import Weakening
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import (

@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Sequence
 from itertools import takewhile
 
-from refjs.core.cluster.events import NodeEvent, PeerReceived, PeersReceived, SyncsDone
-from refjs.core.cluster.messages import PeerMessage
+from refjs.core.cluster.routes.events import NodeEvent, PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.engine.events import DeadlineReached, DiskSynced, Received
 
 

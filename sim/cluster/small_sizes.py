@@ -39,7 +39,7 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
         "_MOVED_MIN": 2,
         "_MOVED_MAX": 3,
     },
-    "refjs.core.cluster.group_bodies": {
+    "refjs.core.cluster.groups.group_bodies": {
         "_APART_MIN": 600,
         "_GATHERED_MAX": 256,
         "_PAGES": 1,

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.raft.messages import Entry, EntryKind
 from refjs.core.replica.entries import ForConsumer, GroupCodec, Publishes
 from refjs.core.replica.metadata_entries import MetadataCodec

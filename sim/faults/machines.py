@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, final
 
-from refjs.core.cluster.roster import STATUS_INTERVAL
+from refjs.core.cluster.routes.roster import STATUS_INTERVAL
 from refjs.core.errors import table
 from refjs.core.types.units import MILLISECOND
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Host, Operation, Reply, discard_reply, do_nothing

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, final
 
 from refjs.core.broker.leafnodes.loop_detection import ERROR_TEXT
-from refjs.core.cluster.events import NodeEvent
+from refjs.core.cluster.routes.events import NodeEvent
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, final
 
-from refjs.core.cluster import codec
-from refjs.core.cluster.events import NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes import codec
+from refjs.core.cluster.routes.events import NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
 from refjs.core.engine.events import (
     CloseConnection,
     ConnectionClosed,

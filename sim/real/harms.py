@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, TypeGuard, final
 
 import msgspec
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.leadership import election_deadline, leaders_at

@@ -8,7 +8,7 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.peer_id import peer_id
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.testing.sockets import LOOPBACK, Connection

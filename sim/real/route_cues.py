@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, final
 
-from refjs.core.cluster.frames import MessageBatch, RouteParser
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.routes.frames import MessageBatch, RouteParser
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft import messages as raft
 from refjs.testing.route_proxy import Tap
 from sim.real.nats_routes import consume_route_events, new_term_or_commit_events

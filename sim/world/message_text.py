@@ -6,8 +6,9 @@ import re
 from dataclasses import dataclass
 from typing import Final, assert_never, final
 
-from refjs.core.cluster.events import PeerReceived, PeersReceived, SyncsDone
-from refjs.core.cluster.messages import (
+from refjs.core.cluster.groups.replica_work import IN_PARTS, Topic
+from refjs.core.cluster.routes.events import PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.routes.messages import (
     AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
@@ -23,7 +24,6 @@ from refjs.core.cluster.messages import (
     ReplicaNote,
     ServerStatus,
 )
-from refjs.core.cluster.replica_work import IN_PARTS, Topic
 from refjs.core.engine.events import DeadlineReached, DiskSynced, Received
 from refjs.core.engine.router import RouteTo
 from refjs.core.raft.messages import (

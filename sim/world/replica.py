@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, TypeAlias, assert_never, final
 
-from refjs.core.cluster.membership_change import reshape
+from refjs.core.cluster.groups.membership_change import reshape
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.messages import Entry, EntryKind, Message, Snapshot

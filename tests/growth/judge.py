@@ -40,10 +40,10 @@ _SIZES: Final = {
         "_DELETED_MAX": 4,
     },
     "refjs.core.storage.segment_usage": {"_SEGMENTS": 8, "_SIZE_MAX": 128 << 10},
-    "refjs.core.cluster.group": {"_LARGE_INDEX": 8 << 10, "_BACKLOG_FULL": 256 << 10, "_JOURNAL_MAX": 32},
-    "refjs.core.cluster.logs": {"_READY_BYTES": 16 << 10},
+    "refjs.core.cluster.groups.group": {"_LARGE_INDEX": 8 << 10, "_BACKLOG_FULL": 256 << 10, "_JOURNAL_MAX": 32},
+    "refjs.core.cluster.groups.logs": {"_READY_BYTES": 16 << 10},
     "refjs.core.replica.erasure": {"_PIECE": 1024},
-    "refjs.core.cluster.group_bodies": {"_PAGES": 1, "_MOVED": 16, "_GATHERED_MAX": 64 << 10},
+    "refjs.core.cluster.groups.group_bodies": {"_PAGES": 1, "_MOVED": 16, "_GATHERED_MAX": 64 << 10},
     "refjs.core.jetstream.api.paging": {"NAMES_PAGE": 16, "LIST_PAGE": 8},
 }
 """The sizes of the storage and of the API's pages, which must be well below ``SIZE``."""

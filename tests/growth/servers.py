@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import refjs.core
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.events import NodeEffect, NodeEvent
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent
 from refjs.core.engine.events import Send
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.timers import FAR

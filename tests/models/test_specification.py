@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 from msgspec.structs import replace as replace_struct
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.models.specification import spin
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.profiles import SAFE, Profile

@@ -11,12 +11,12 @@ from pathlib import Path
 import bcrypt
 import pytest
 
-from refjs.core.cluster import frames
 from refjs.core.cluster import node as cluster
-from refjs.core.cluster.frames import MessageBatch, Operation, RouteParser
-from refjs.core.cluster.hello import Hello
-from refjs.core.cluster.messages import InterestHeartbeat, InterestRequest
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes import frames
+from refjs.core.cluster.routes.frames import MessageBatch, Operation, RouteParser
+from refjs.core.cluster.routes.hello import Hello
+from refjs.core.cluster.routes.messages import InterestHeartbeat, InterestRequest
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import ServerId

@@ -10,8 +10,8 @@ import pytest
 from refjs.core.account.subscription import Subscription
 from refjs.core.broker.leafnodes import leafnode_link
 from refjs.core.broker.leafnodes.leafnode_link import LeafLink
-from refjs.core.cluster import codec
-from refjs.core.cluster.interest import ClusterInterest
+from refjs.core.cluster.routes import codec
+from refjs.core.cluster.routes.interest import ClusterInterest
 from refjs.core.engine.router import RouteTo
 from sim.checkers.verdict import Kind
 from sim.leafnodes.deliveries import DeliveryChecker, Subscriber

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from refjs.core.cluster.events import NodeEvent, PeerLost, PeerReceived, PeersReceived, SyncsDone
-from refjs.core.cluster.messages import InterestRequest, PeerMessage
+from refjs.core.cluster.routes.events import NodeEvent, PeerLost, PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.routes.messages import InterestRequest, PeerMessage
 from refjs.core.engine.events import ConnectionClosed, DiskSynced, Received
 from refjs.core.types.units import ConnId, ServerId
 from refjs.core.wire.operations import Operation

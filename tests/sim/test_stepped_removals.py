@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.core.cluster.events import PeerLost
+from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.engine.events import SecurityChanged
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.read_gate import ReadGate

@@ -14,11 +14,11 @@ from urllib.parse import parse_qsl
 from refjs.conform.clusters.virtual import EPOCH, LATENCY, SYNC, VirtualCluster
 from refjs.core.account.config import SecurityConfig
 from refjs.core.account.external_services import ExternalServices
-from refjs.core.cluster.events import PeerFound, PeerReceived
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes.events import PeerFound, PeerReceived
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.engine.events import (
     ConnectionClosed,
     Received,

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from copy import deepcopy
 from typing import Any, Final
 
-from refjs.core.cluster.group_bodies import open_group_bodies, open_raft_log_file
+from refjs.core.cluster.groups.group_bodies import open_group_bodies, open_raft_log_file
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.messages import EntryKind
 from refjs.core.replica.entries import GroupCodec

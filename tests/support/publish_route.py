@@ -14,7 +14,7 @@ from types import FrameType
 from typing import Final, NamedTuple
 
 import refjs
-from refjs.core.cluster.events import NodeEffect, NodeEvent
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent
 from refjs.core.types.units import MILLISECOND
 from refjs.testing.virtual import VirtualServer
 from tests.support.cluster_net import ClusterNet

@@ -36,7 +36,7 @@ from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_r
 
 PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstream", "cluster")
 """The packages whose modules are mutated."""
-_NOT_SIMULATED: Final = frozenset({"cluster.founding", "cluster.frames", "cluster.hello"})
+_NOT_SIMULATED: Final = frozenset({"cluster.routes.bootstrap", "cluster.routes.frames", "cluster.routes.hello"})
 """The modules that the simulator does not run.
 
 Simulated connections between servers have no framing or handshake, and a simulated cluster starts with a fixed set of

@@ -20,7 +20,7 @@
   faulty: state.transfer_at = state.now + state.config.transfer_timeout
 - name: a deposed leader applies its own overwritten proposal
   story: A server applies the entry that it proposed at an index, although another leader replaced that entry.
-  module: refjs.core.cluster.group
+  module: refjs.core.cluster.groups.group
   function: GroupLog._decoded
   sound: own is not None and data is entry.data
   faulty: own is not None
@@ -32,13 +32,13 @@
   faulty: 'if not has_it and not _matches(placement.tags or [], status.tags, reasons):'
 - name: a handover does not wait for uncommitted requests
   story: A leader that is asked to step down starts the transfer before it has answered the requests in its log.
-  module: refjs.core.cluster.handover
+  module: refjs.core.cluster.clients.handover
   function: Handovers._is_drained
   sound: group.raft.state.applied < group.raft.last_index
   faulty: group.raft.state.applied < group.raft.commit
 - name: a snapshot refers to bodies that were not fsynced
   story: A replica writes its index snapshot without an fsync of the message bodies.
-  module: refjs.core.cluster.group_bodies
+  module: refjs.core.cluster.groups.group_bodies
   function: GroupBodies._save
   sound: self._disk.sync_now()
   faulty: pass

@@ -20,11 +20,11 @@ from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.owned.server import HOST
 from refjs.conform.owned.server_group import CLUSTER, PAUSE_SECONDS, ServerGroup
 from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_connect_fields, security_config_of
-from refjs.core.cluster.events import Retiring
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.placement import Spread
+from refjs.core.cluster.routes.events import Retiring
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced, ConnectionClosed, Received, Stopping
 from refjs.core.engine.options import BrokerOptions

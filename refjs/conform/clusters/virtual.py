@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
 from typing import Final, Protocol, TypeAlias, assert_never
 
-from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import PeerMessage
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.leader_queries import LeaderQueries
-from refjs.core.cluster.logs import META, ClusterLogs
+from refjs.core.cluster.clients.leader_queries import LeaderQueries
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_work import Topic
 from refjs.core.cluster.placement import matches_tags
 from refjs.core.cluster.recovery.quorum_override import begin_quorum_override
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.replica_work import Topic
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.cluster_state import ConsumerList, GroupView, MemberView
 from refjs.core.engine.cluster_view import ClusterView, ReplyCallback
 from refjs.core.engine.options import BrokerOptions

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final, final
 from refjs.core.account.crypto import Crypto
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.group_compaction import GroupCompaction
-from refjs.core.cluster.logs import META, ClusterLogs, last_unapplied_revision
-from refjs.core.cluster.messages import ServerStatus
+from refjs.core.cluster.disks.group_compaction import GroupCompaction
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs, last_unapplied_revision
+from refjs.core.cluster.groups.rules_in_force import read_stored_rules
 from refjs.core.cluster.options import ClusterOptions
-from refjs.core.cluster.roster import Roster
-from refjs.core.cluster.rules_in_force import read_stored_rules
+from refjs.core.cluster.routes.messages import ServerStatus
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.events import Effect, Event
 from refjs.core.engine.logs import LocalLogs
 from refjs.core.engine.options import BrokerOptions

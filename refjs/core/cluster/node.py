@@ -1,7 +1,7 @@
 """One clustered server: a broker with replicated logs, which takes events and returns effects.
 
 A clustered server runs the same broker as a standalone server. In a cluster, the broker's logs are replicated
-(``cluster.logs``), and its subscription interest is shared with other servers (``cluster.interest``).
+(``cluster.groups.logs``), and its subscription interest is shared with other servers (``cluster.routes.interest``).
 """
 
 from __future__ import annotations
@@ -15,8 +15,27 @@ from refjs.core.account.external_services import ExternalServices
 from refjs.core.broker.broker import Broker
 from refjs.core.broker.monitoring.pages import Answer
 from refjs.core.cluster.accounts.shared_accounts import SharedAccounts
+from refjs.core.cluster.clients.handover import Handovers
+from refjs.core.cluster.clients.leader_queries import LeaderQueries, Responses
+from refjs.core.cluster.clients.peer_outputs import PeerOutputs
+from refjs.core.cluster.clients.peer_receipts import PeerReceipts
 from refjs.core.cluster.cluster_view import GroupedClusterView
-from refjs.core.cluster.events import (
+from refjs.core.cluster.disks.full_disk import free_space_and_hand_over
+from refjs.core.cluster.disks.group_compaction import GroupCompaction
+from refjs.core.cluster.disks.storage_limits import StorageLimits
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.membership_change import MembershipProgress, Stage, reshape
+from refjs.core.cluster.groups.replica_work import Topic
+from refjs.core.cluster.groups.rules_in_force import RulesInForce, read_stored_rules
+from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.placement import DISK_FULL
+from refjs.core.cluster.recovery.damaged_replicas import hand_over_if_jetstream_disabled, recover_damaged_replicas
+from refjs.core.cluster.recovery.lost_quorums import LostQuorums
+from refjs.core.cluster.recovery.membership_manager import MembershipManager
+from refjs.core.cluster.recovery.quorum_override import QuorumOverride
+from refjs.core.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
+from refjs.core.cluster.routes.events import (
     ClusterBootstrapped,
     NodeEffect,
     NodeEvent,
@@ -29,15 +48,8 @@ from refjs.core.cluster.events import (
     SendPeer,
     SyncsDone,
 )
-from refjs.core.cluster.full_disk import free_space_and_hand_over
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.group_compaction import GroupCompaction
-from refjs.core.cluster.handover import Handovers
-from refjs.core.cluster.interest import ClusterInterest, Key
-from refjs.core.cluster.leader_queries import LeaderQueries, Responses
-from refjs.core.cluster.logs import META, ClusterLogs
-from refjs.core.cluster.membership_change import MembershipProgress, Stage, reshape
-from refjs.core.cluster.messages import (
+from refjs.core.cluster.routes.interest import ClusterInterest, Key
+from refjs.core.cluster.routes.messages import (
     AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
@@ -53,19 +65,7 @@ from refjs.core.cluster.messages import (
     ReplicaNote,
     ServerStatus,
 )
-from refjs.core.cluster.options import ClusterOptions
-from refjs.core.cluster.peer_outputs import PeerOutputs
-from refjs.core.cluster.peer_receipts import PeerReceipts
-from refjs.core.cluster.placement import DISK_FULL
-from refjs.core.cluster.recovery.damaged_replicas import hand_over_if_jetstream_disabled, recover_damaged_replicas
-from refjs.core.cluster.recovery.lost_quorums import LostQuorums
-from refjs.core.cluster.recovery.membership_manager import MembershipManager
-from refjs.core.cluster.recovery.quorum_override import QuorumOverride
-from refjs.core.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
-from refjs.core.cluster.replica_work import Topic
-from refjs.core.cluster.roster import Roster
-from refjs.core.cluster.rules_in_force import RulesInForce, read_stored_rules
-from refjs.core.cluster.storage_limits import StorageLimits
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine import tracing
 from refjs.core.engine.events import (
     Announced,

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import field
 from typing import Final, final
 
-from refjs.core.cluster.messages import ServerStatus
+from refjs.core.cluster.routes.messages import ServerStatus
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.lazy_dataclass import dataclass

@@ -15,14 +15,14 @@ from typing import Final, final
 
 from refjs.core.account.subscription import Receiver
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, PeersReceived, SendPeer
-from refjs.core.cluster.interest import HEARTBEAT_INTERVAL
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage, InterestUpdate, ServerStatus
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.recovery.lost_quorums import LeaderlessStreams
-from refjs.core.cluster.roster import SILENCE_MAX
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, PeerLost, PeerReceived, PeersReceived, SendPeer
+from refjs.core.cluster.routes.interest import HEARTBEAT_INTERVAL
+from refjs.core.cluster.routes.messages import GroupMessage, InterestUpdate, ServerStatus
+from refjs.core.cluster.routes.roster import SILENCE_MAX
 from refjs.core.consumer.config import replica_count
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.engine.timers import Timer

@@ -1,8 +1,8 @@
 """The pull requests that wait for a consumer's messages (CON-PUL).
 
-Pull requests exist only in the leader's memory. After a leader change, ``cluster.pull_recovery`` sends them again. A
-``RequestOrder`` decides which request is served next. This module implements round-robin order, and ``priority_order``
-implements the priority policies.
+Pull requests exist only in the leader's memory. After a leader change, ``cluster.clients.pull_recovery`` sends them
+again. A ``RequestOrder`` decides which request is served next. This module implements round-robin order, and
+``priority_order`` implements the priority policies.
 """
 
 from __future__ import annotations

@@ -11,5 +11,5 @@ and "the thesis" is Ongaro's dissertation.
 - ``quorum`` tracks the group's membership and quorum size.
 - ``outbox`` holds each message back until the state that the message depends on is durable.
 - ``durable_state`` stores the persistent state through the ``Disk`` interface.
-- ``node.Raft`` is the entry point, and ``cluster.group.GroupLog`` adapts it to the ``Log`` interface.
+- ``node.Raft`` is the entry point, and ``cluster.groups.group.GroupLog`` adapts it to the ``Log`` interface.
 """

@@ -275,7 +275,7 @@ class RemoveStream:
 
 @final
 class RaiseRules:
-    """Record that every server of the cluster can follow the level ``rules`` (``cluster.rules_in_force``).
+    """Record that every server of the cluster can follow the level ``rules`` (``cluster.groups.rules_in_force``).
 
     The entry concerns no stream, so its account, name and group are empty.
     """

@@ -2,7 +2,7 @@
 
 Standalone and clustered servers use the same code path (docs/decisions/0003). On a standalone server, the log commits
 entries immediately, in memory (``LocalLog``) or on disk (``DurableLog``). In a replicated group, the log commits
-entries through Raft (``cluster.group.GroupLog``). The state machine does not depend on the kind of log.
+entries through Raft (``cluster.groups.group.GroupLog``). The state machine does not depend on the kind of log.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Compaction: moving the live messages out of a sparse segment, so that the segment's file can be deleted.
 
 Compaction changes only where message bodies and index pages are on disk. Compaction does not change the logical state
-of the stream. The modules ``replica.stream_log`` and ``cluster.group_bodies`` choose which segment file to compact.
+of the stream. The modules ``replica.stream_log`` and ``cluster.groups.group_bodies`` choose the segment to compact.
 """
 
 from __future__ import annotations

@@ -10,9 +10,9 @@ from contextlib import suppress
 from typing import Final, Protocol, assert_never, final
 
 from refjs.core.account.connection_kind import TlsState
-from refjs.core.cluster import frames
-from refjs.core.cluster.codec import describe_misaddressed_message, restore_sender
-from refjs.core.cluster.frames import (
+from refjs.core.cluster.routes import frames
+from refjs.core.cluster.routes.codec import describe_misaddressed_message, restore_sender
+from refjs.core.cluster.routes.frames import (
     Answered,
     Greeted,
     HelloUpdate,
@@ -26,8 +26,8 @@ from refjs.core.cluster.frames import (
     RouteViolation,
     Welcomed,
 )
-from refjs.core.cluster.hello import Hello
-from refjs.core.cluster.messages import PeerMessage
+from refjs.core.cluster.routes.hello import Hello
+from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.engine.cluster_state import RouteView
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import Nanos

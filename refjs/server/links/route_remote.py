@@ -7,8 +7,8 @@ import random
 from dataclasses import replace
 from typing import Final, Protocol, final
 
-from refjs.core.cluster.frames import encode_handshake_error
-from refjs.core.cluster.hello import NOT_REFJS_TEXT, Hello
+from refjs.core.cluster.routes.frames import encode_handshake_error
+from refjs.core.cluster.routes.hello import NOT_REFJS_TEXT, Hello
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.layers.tls import TlsConfigError, client_context

@@ -14,11 +14,18 @@ from functools import partial
 from typing import Final, NamedTuple, Protocol, final
 
 from refjs.core.broker.clients.static_users import is_bcrypt_hash
-from refjs.core.cluster import frames
-from refjs.core.cluster.bootstrap import Bootstrap
-from refjs.core.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived, SendPeer
-from refjs.core.cluster.hello import Hello, duplicate_name_error, incompatibility_reason
-from refjs.core.cluster.messages import PeerMessage
+from refjs.core.cluster.routes import frames
+from refjs.core.cluster.routes.bootstrap import Bootstrap
+from refjs.core.cluster.routes.events import (
+    ClusterBootstrapped,
+    NodeEffect,
+    PeerFound,
+    PeerLost,
+    PeersReceived,
+    SendPeer,
+)
+from refjs.core.cluster.routes.hello import Hello, duplicate_name_error, incompatibility_reason
+from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.engine.cluster_state import RouteView
 from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Effect, Event

@@ -11,9 +11,9 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Final
 
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster import group_bodies
-from refjs.core.cluster.group_bodies import GroupBodies
-from refjs.core.cluster.logs import LEFT, META
+from refjs.core.cluster.groups import group_bodies
+from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.cluster.groups.logs import LEFT, META
 from refjs.core.cluster.node import Node
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.engine.timers import Timer

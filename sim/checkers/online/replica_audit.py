@@ -12,8 +12,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 from zlib import crc32
 
-from refjs.core.cluster.group_bodies import GroupBodies, open_group_bodies, open_raft_log_file
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.group_bodies import GroupBodies, open_group_bodies, open_raft_log_file
+from refjs.core.cluster.groups.logs import META
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.stream_host import StreamHost

@@ -8,7 +8,7 @@ from typing import NamedTuple, final
 from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import OWNER, Action, Verb
 from refjs.conform.clusters.servers import Cores
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 
 
 class StreamFacts(NamedTuple):

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from refjs.core.cluster.events import Retiring
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.routes.events import Retiring
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.engine.router import RouteTo
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster

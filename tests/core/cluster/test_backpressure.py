@@ -8,8 +8,8 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster import group
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.groups import group
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.messages import AppendEntries
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND

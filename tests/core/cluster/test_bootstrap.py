@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.core.cluster.bootstrap import Bootstrap
-from refjs.core.cluster.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
+from refjs.core.cluster.routes.bootstrap import Bootstrap
+from refjs.core.cluster.routes.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
 
 
 class Talk:

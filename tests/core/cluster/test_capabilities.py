@@ -7,8 +7,8 @@ from typing import get_args
 
 import pytest
 
-from refjs.core.cluster.events import ClusterBootstrapped, PeerFound
-from refjs.core.cluster.hello import Hello, incompatibility_reason, parse_hello
+from refjs.core.cluster.routes.events import ClusterBootstrapped, PeerFound
+from refjs.core.cluster.routes.hello import Hello, incompatibility_reason, parse_hello
 from refjs.core.consumer.entries import ConsumerEntry
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.metadata_entries import MetaEntry

@@ -12,8 +12,8 @@ from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores
 from refjs.conform.owned.setups import SYSTEM
 from refjs.conform.traces.setup import Account, Limits, Setup
-from refjs.core.cluster.events import Retiring
-from refjs.core.cluster.messages import GroupMembersFinal
+from refjs.core.cluster.routes.events import Retiring
+from refjs.core.cluster.routes.messages import GroupMembersFinal
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MILLISECOND, SECOND

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.core.cluster.group import Group, GroupLog
+from refjs.core.cluster.groups.group import Group, GroupLog
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import NullStore, Recovered
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot

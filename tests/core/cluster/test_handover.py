@@ -16,10 +16,10 @@ from refjs.core.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.core.cluster.events import Retiring
-from refjs.core.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
-from refjs.core.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
-from refjs.core.cluster.paused_input import BYTES_MAX
+from refjs.core.cluster.clients.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
+from refjs.core.cluster.clients.paused_input import BYTES_MAX
+from refjs.core.cluster.routes.events import Retiring
+from refjs.core.cluster.routes.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
 from refjs.core.engine.events import ConnectionOpened
 from refjs.core.types.units import MILLISECOND, SECOND, ConnId
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster

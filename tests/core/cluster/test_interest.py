@@ -7,9 +7,9 @@ import pytest
 from refjs.core.account.account import Account
 from refjs.core.account.config import GLOBAL
 from refjs.core.account.subscription import Subscription
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.interest import SILENCE_MAX, ClusterInterest
-from refjs.core.cluster.messages import (
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.interest import SILENCE_MAX, ClusterInterest
+from refjs.core.cluster.routes.messages import (
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.virtual import VirtualServer

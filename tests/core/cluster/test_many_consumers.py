@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from refjs.core.cluster.accounts.notes import CONSUMERS_PART
-from refjs.core.cluster.messages import AccountNote, PeerMessage
+from refjs.core.cluster.routes.messages import AccountNote, PeerMessage
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.types.units import MILLISECOND, SECOND

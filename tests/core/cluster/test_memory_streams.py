@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.core.cluster.events import NodeEvent
+from refjs.core.cluster.routes.events import NodeEvent
 from refjs.core.raft.config import RaftRules
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND

@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 
-from refjs.core.cluster.logs import GROUPS_MAX, META, EarlyVotes
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.groups.logs import GROUPS_MAX, META, EarlyVotes
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.raft.config import RaftRules
 from refjs.core.raft.messages import RequestVote, VoteReply
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId

@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import LATENCY, Client, cluster
 

@@ -6,7 +6,7 @@ from collections import deque
 
 import pytest
 
-from refjs.core.cluster.part_window import PartWindow
+from refjs.core.cluster.groups.part_window import PartWindow
 from refjs.core.replica.snapshot_parts import Position
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 

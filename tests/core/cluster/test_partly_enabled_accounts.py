@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.engine.events import SecurityChanged
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.messages import ServerStatus
 from refjs.core.cluster.placement import Candidate, Spread, choose, unique_tag_of
+from refjs.core.cluster.routes.messages import ServerStatus
 from refjs.core.errors.table import INSUFFICIENT_RESOURCES, ApiError
 from refjs.core.types.config import Placement, StreamConfig
 from refjs.core.types.units import ServerId

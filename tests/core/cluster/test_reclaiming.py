@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster import group_bodies
-from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.groups import group_bodies
+from refjs.core.cluster.groups.group_bodies import GroupBodies
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import cluster
 

@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.core.cluster import codec, frames
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.frames import MessageBatch, RouteParser, RouteViolation, Welcomed
-from refjs.core.cluster.hello import Hello, parse_hello
-from refjs.core.cluster.messages import (
+from refjs.core.cluster.routes import codec, frames
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.frames import MessageBatch, RouteParser, RouteViolation, Welcomed
+from refjs.core.cluster.routes.hello import Hello, parse_hello
+from refjs.core.cluster.routes.messages import (
     AccountNote,
     GroupAbandoned,
     GroupMembersFinal,

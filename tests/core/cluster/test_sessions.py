@@ -9,8 +9,8 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound, PeerLost
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.routes.events import PeerFound, PeerLost
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.messages import TimeoutNow
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from refjs.core.wire import headers

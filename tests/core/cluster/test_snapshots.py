@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.group_bodies import GroupBodies
+from refjs.core.cluster.groups.group_bodies import GroupBodies
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.stream import paging

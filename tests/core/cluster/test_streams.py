@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.messages import AppendEntries
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import headers

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from refjs.core.cluster.events import PeerReceived, SendPeer, SyncsDone
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.routes.events import PeerReceived, SendPeer, SyncsDone
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.engine.events import SyncDisk
 from refjs.core.raft.messages import AppendAccepted, AppendEntries
 from refjs.core.types.units import MILLISECOND

@@ -15,7 +15,7 @@ from refjs.conform.generator.generate import OPERATIONS, random_trace
 from refjs.conform.generator.publishes import publish, publish_burst
 from refjs.conform.generator.streams import delete_message
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
-from refjs.core.cluster.waiting_founders import WaitingFounders
+from refjs.core.cluster.groups.waiting_founders import WaitingFounders
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.stream import message_index, paging

@@ -7,8 +7,8 @@ from typing import Any, Final, cast
 
 import pytest
 
-from refjs.core.cluster.group_bodies import open_raft_log_file
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.group_bodies import open_raft_log_file
+from refjs.core.cluster.groups.logs import META
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.raft.durable_state import DiskStore, Recovered
 from refjs.core.storage.cipher import Keyring, WrongKey

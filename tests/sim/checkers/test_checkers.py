@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.support.exit_codes import Exit
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.headline import choose_exit_code_of_run

@@ -297,7 +297,9 @@ def test_delete_reaching_two_leaders_may_succeed_but_report_not_found(monkeypatc
     Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a leadership
     transfer that starts immediately, without a pause of the clients.
     """
-    monkeypatch.setattr("refjs.core.cluster.handover.Handovers._build_handover_scope", lambda _self, _group: None)
+    monkeypatch.setattr(
+        "refjs.core.cluster.clients.handover.Handovers._build_handover_scope", lambda _self, _group: None
+    )
     clients = (
         AddStream(1_200, "S1", config={"retention": "interest"}),
         AddConsumer(1_200, "S1", "d"),

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 from msgspec.structs import replace
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND
 from sim.analysis.lanes import Role, lanes

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.messages import GroupMessage, InterestHeartbeat
+from refjs.core.cluster.routes.messages import GroupMessage, InterestHeartbeat
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, Message, RequestVote, VoteReply
 from refjs.core.types.units import ServerId
 from sim.faults import BadWeather, Kill

@@ -1,7 +1,7 @@
 """The exchange of interest and messages over an established leaf node connection (LEAF-INT, LEAF-MSG).
 
 A leaf node link connects one local account to one remote account. Each leaf node link watches the local account's
-subscriptions and reports changes to the remote server. The ``cluster.interest`` module does the same job for the
+subscriptions and reports changes to the remote server. The ``cluster.routes.interest`` module does the same job for the
 servers in a cluster. Interest changes are sent immediately, so a reply subscription always reaches the remote server
 before the request that uses it.
 

@@ -10,7 +10,7 @@ from typing import Final, final
 
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.accounts.notes import BACKLOG, NoteReceiver, Notes
-from refjs.core.cluster.group import Group
+from refjs.core.cluster.groups.group import Group
 from refjs.core.engine.router import RouteTo
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.subject.grammar import matches

@@ -18,7 +18,7 @@ from refjs.core.broker.clients.claim_ledger import ClaimRecord
 from refjs.core.broker.clients.claim_lookups import ALL_ACCOUNTS, ClaimLookups, hash_stored_jwts
 from refjs.core.broker.clients.claimed_accounts import ClaimedAccounts
 from refjs.core.cluster.accounts.notes import CLAIMS_DIGEST, CLAIMS_RECORD, CLAIMS_SENT, NoteReceiver, Notes
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.engine.engine import Engine
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.units import Nanos, ServerId

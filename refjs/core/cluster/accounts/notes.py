@@ -5,8 +5,8 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Final, final
 
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.messages import AccountNote
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.messages import AccountNote
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.units import ServerId
 

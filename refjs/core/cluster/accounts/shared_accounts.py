@@ -10,10 +10,10 @@ from refjs.core.cluster.accounts.consumer_lists import ConsumerLists
 from refjs.core.cluster.accounts.notes import NoteReceiver, Notes
 from refjs.core.cluster.accounts.responders import RemoteResponders
 from refjs.core.cluster.accounts.usage import ClusterUsage
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.cluster_state import ConsumerList
 from refjs.core.storage.codec import CorruptData, Reader
 from refjs.core.types.log_line import Level

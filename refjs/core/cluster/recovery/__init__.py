@@ -12,9 +12,9 @@ Every two seconds, ``Node._run_periodic_checks`` runs the policies on the server
    group needs an operator's override, which lasts five minutes.
 5. ``damaged_replicas`` makes a replica with a damaged index give up leadership and request a snapshot. A replica also
    gives up leadership if its account does not have JetStream enabled on this server.
-6. ``cluster.membership_change`` takes the next step of each membership change in progress.
+6. ``cluster.groups.membership_change`` takes the next step of each membership change in progress.
 
-``cluster.replica_health`` has a diagram of the kinds of damage and their repair. Raft repairs a gap in a log by itself
-(``raft.follower``), so that case needs no policy while there is a leader. ``message_repair`` starts as soon as a
+``cluster.groups.replica_health`` has a diagram of the kinds of damage and their repair. Raft repairs a gap in a log by
+itself (``raft.follower``), so that case needs no policy while there is a leader. ``message_repair`` starts as soon as a
 message is found unreadable.
 """

@@ -13,11 +13,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import ClusterLogs
-from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.groups.replica_work import LogReport, Topic
 from refjs.core.cluster.recovery.salvage import apply_readable_entries, read_intact_entries
-from refjs.core.cluster.replica_work import LogReport, Topic
+from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import UNTIL_CAUGHT_UP, Survivors
 from refjs.core.raft.encoding import decode_entry, decode_members, encode_entry

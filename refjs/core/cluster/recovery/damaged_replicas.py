@@ -6,10 +6,10 @@ snapshot from the leader until the snapshot arrives.
 
 from __future__ import annotations
 
-from refjs.core.cluster.logs import ClusterLogs
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.recovery.message_repair import ask_if_peers_broken
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.types.steps import Steps

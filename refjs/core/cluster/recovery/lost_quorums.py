@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.core.account.subscription import Receiver, Subscription
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META, ClusterLogs
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META, ClusterLogs
-from refjs.core.cluster.membership_change import reshape
-from refjs.core.cluster.messages import GroupAbandoned, GroupMembersFinal
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.membership_change import reshape
+from refjs.core.cluster.routes.messages import GroupAbandoned, GroupMembersFinal
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api.jetstream import JetStream

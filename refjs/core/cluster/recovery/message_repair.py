@@ -12,12 +12,12 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import ClusterLogs
-from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_work import Topic
 from refjs.core.cluster.recovery.salvage import salvage_broken_leader
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.replica_work import Topic
+from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
 from refjs.core.replica.damaged_state import format_ranges

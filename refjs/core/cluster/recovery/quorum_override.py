@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META, ClusterLogs, last_unapplied_revision
-from refjs.core.cluster.membership_change import Change, can_continue_as_sole_voter
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs, last_unapplied_revision
+from refjs.core.cluster.groups.membership_change import Change, can_continue_as_sole_voter
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple, final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.group_bodies import GroupBodies
-from refjs.core.cluster.logs import ClusterLogs
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.cluster.groups.logs import ClusterLogs
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST
 from refjs.core.raft.messages import Entry, EntryKind, Snapshot

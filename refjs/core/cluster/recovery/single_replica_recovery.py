@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META, ClusterLogs
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs
 from refjs.core.cluster.recovery.damaged_logs import members_at_index, read_surviving_entries, request_log_reports
 from refjs.core.cluster.recovery.salvage import apply_readable_entries, read_intact_entries
 from refjs.core.engine.engine import Engine

@@ -28,7 +28,7 @@ from refjs.core.wire import headers
 
 NEXT: Final = b"$JS.API.CONSUMER.MSG.NEXT."
 REPEATED: Final = headers.build(b"", [(b"Refjs-Repeated", b"1")])
-"""The header block of a pull request that a server repeats after a leader change (``cluster.pull_recovery``)."""
+"""The header block of a pull request that is repeated after a leader change (``cluster.clients.pull_recovery``)."""
 _PRIORITY_MAX: Final = 9
 
 

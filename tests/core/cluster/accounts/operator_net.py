@@ -10,7 +10,7 @@ from typing import Any
 
 from refjs.core.account.config import SecurityConfig, TrustConfig
 from refjs.core.account.external_services import ExternalServices, MemoryClaims
-from refjs.core.cluster.events import PeerLost
+from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.engine.events import ConnectionOpened
 from refjs.core.types.units import MILLISECOND, SECOND, ConnId, ServerId
 from refjs.core.wire import client as wire

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound
+from refjs.core.cluster.routes.events import PeerFound
 from refjs.core.types.units import MINUTE, SECOND, ServerId
 from refjs.server.options import ResolverKind
 from refjs.testing.identities import account_key, account_token, operator_key, token, user_key, user_token

@@ -9,7 +9,7 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, AccountLimits, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.cluster.accounts.notes import USAGE
-from refjs.core.cluster.messages import AccountNote
+from refjs.core.cluster.routes.messages import AccountNote
 from refjs.core.engine.events import LeafOpened, LeafReceived
 from refjs.core.types.units import SECOND, ConnId, ServerId
 from refjs.core.wire.operations import Connect

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.core.cluster.messages import GroupMessage
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.messages import InstallSnapshot, Snapshot
 from refjs.core.types.log_line import Level

@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.messages import PeerMessage, ReplicaNote
-from refjs.core.cluster.replica_work import Topic
+from refjs.core.cluster.groups.replica_work import Topic
+from refjs.core.cluster.routes.messages import PeerMessage, ReplicaNote
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.core.cluster.recovery.test_write_once import STREAM, assert_whole, body, burst, filled, stored
 from tests.support.cluster_net import Client, ClusterNet, cluster

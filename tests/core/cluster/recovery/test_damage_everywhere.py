@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from tests.core.cluster.recovery.test_write_once import STREAM, assert_whole, body, errors, restart_all

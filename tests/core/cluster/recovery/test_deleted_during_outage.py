@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.logs import LEFT, META
+from refjs.core.cluster.groups.logs import LEFT, META
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.raft.messages import AppendEntries
 from refjs.core.raft.state import Role
 from refjs.core.types.units import MILLISECOND, SECOND

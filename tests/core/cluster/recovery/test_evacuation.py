@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MINUTE, SECOND
 from tests.core.cluster.test_operations import SECURITY, STREAM, create, hurry
 from tests.support.cluster_net import cluster

@@ -9,9 +9,9 @@ from typing import Final
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced
 from refjs.core.types.units import MILLISECOND, SECOND

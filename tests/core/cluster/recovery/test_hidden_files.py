@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import Client, ClusterNet, cluster

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from refjs.core.cluster.events import PeersReceived, Retiring
-from refjs.core.cluster.handover import PAUSE_TIMEOUT
-from refjs.core.cluster.messages import GroupMessage, PeerMessage
+from refjs.core.cluster.clients.handover import PAUSE_TIMEOUT
+from refjs.core.cluster.routes.events import PeersReceived, Retiring
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.engine.router import RouteTo
 from refjs.core.raft.messages import AppendRejected
 from refjs.core.types.units import SECOND, ServerId

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.events import PeerFound, PeerLost
-from refjs.core.cluster.messages import InterestSnapshot
+from refjs.core.cluster.routes.events import PeerFound, PeerLost
+from refjs.core.cluster.routes.messages import InterestSnapshot
 from refjs.core.types.units import SECOND, ServerId
 from tests.support.cluster_net import LATENCY, cluster
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MINUTE, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 

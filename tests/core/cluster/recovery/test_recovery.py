@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.messages import InstallSnapshot, VoteReply

@@ -7,10 +7,10 @@ from typing import Final
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.core.cluster.events import ClusterBootstrapped
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
+from refjs.core.cluster.routes.events import ClusterBootstrapped
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import MINUTE, SECOND, ServerId

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.events import PeerLost
-from refjs.core.cluster.logs import META
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.routes.events import PeerLost
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.units import SECOND, ServerId
 from tests.core.cluster.test_operations import SECURITY, STREAM, create

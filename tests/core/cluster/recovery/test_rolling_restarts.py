@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from tests.support.cluster_net import Client, ClusterNet, cluster
 

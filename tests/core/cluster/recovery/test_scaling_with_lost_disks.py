@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.core.cluster.group_bodies import GroupBodies
-from refjs.core.cluster.messages import GroupMessage
+from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.jetstream.streams.checkpoint_timer import AFTER_CHANGE
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.storage.parity import parity_size

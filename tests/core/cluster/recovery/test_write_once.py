@@ -6,8 +6,8 @@ from typing import Any, Final, cast
 
 import pytest
 
-from refjs.core.cluster.messages import GroupMessage
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.messages import InstallSnapshot
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.cipher import NoKeys

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from refjs.core.cluster.group_bodies import GroupBodies, is_index_snapshot
+from refjs.core.cluster.groups.group_bodies import GroupBodies, is_index_snapshot
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.encoding import decode_snapshot
 from refjs.core.replica.stream_bodies import StreamBodies

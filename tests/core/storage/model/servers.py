@@ -6,10 +6,10 @@ from functools import partial
 from typing import Any, Final, cast
 
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost
-from refjs.core.cluster.logs import META
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.node import Node
-from refjs.core.cluster.replica_health import ReplicaHealth
+from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, PeerFound, PeerLost
 from refjs.core.engine.events import SyncDisk
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.jetstream.streams.stream_host import StreamHost

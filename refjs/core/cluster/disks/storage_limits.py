@@ -18,10 +18,10 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import ClusterLogs
-from refjs.core.cluster.messages import GroupMessage, ReplicaNote
-from refjs.core.cluster.replica_work import IN_PARTS, Topic
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.groups.replica_work import IN_PARTS, Topic
+from refjs.core.cluster.routes.messages import GroupMessage, ReplicaNote
 from refjs.core.engine.server_quota import ServerQuota
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.disk_space import log_full_disk

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.messages import PeerMessage, ServerStatus
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.messages import PeerMessage, ServerStatus
 from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities
 from refjs.core.types.rules_level import RulesLevel, can_follow_rules
 from refjs.core.types.units import SECOND, Nanos, ServerId, next_beat

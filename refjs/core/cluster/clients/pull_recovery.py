@@ -17,7 +17,7 @@ from typing import Final, final
 from refjs.core.account.account import Account
 from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.consumer.request_queue import PullRequest
 from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.router import RouteTo

@@ -11,17 +11,17 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.core.cluster.group import Group, GroupLog
-from refjs.core.cluster.group_bodies import open_group_bodies, open_raft_log_file, snapshot_assignment_revision
-from refjs.core.cluster.memory_streams import MemoryStreamFiles
-from refjs.core.cluster.messages import GroupMessage, ReplicaNote
+from refjs.core.cluster.groups.group import Group, GroupLog
+from refjs.core.cluster.groups.group_bodies import open_group_bodies, open_raft_log_file, snapshot_assignment_revision
+from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_work import IN_PARTS, Topic
+from refjs.core.cluster.groups.unreadable_replicas import UnreadableReplicas
+from refjs.core.cluster.groups.waiting_founders import WaitingFounders
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.placement import Candidate, choose, unique_tag_of
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.replica_work import IN_PARTS, Topic
-from refjs.core.cluster.roster import Roster
-from refjs.core.cluster.unreadable_replicas import UnreadableReplicas
-from refjs.core.cluster.waiting_founders import WaitingFounders
+from refjs.core.cluster.routes.messages import GroupMessage, ReplicaNote
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.logs import Logs, build_unreadable_log, stream_open_error_text
 from refjs.core.engine.timers import Timers
@@ -770,7 +770,7 @@ def last_unapplied_revision(group: Group) -> int:
 
 
 def _is_snapshot_offer(message: Message) -> bool:
-    """Return whether ``message`` announces a snapshot that must be fetched in parts (``cluster.snapshot_download``)."""
+    """Return whether ``message`` announces a snapshot to fetch in parts (``cluster.disks.snapshot_download``)."""
     return isinstance(message, InstallSnapshot) and message.parts == 1 and message.snapshot.data == IN_PARTS
 
 

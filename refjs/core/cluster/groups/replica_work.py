@@ -5,8 +5,8 @@ from __future__ import annotations
 from enum import IntEnum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.core.cluster.messages import ReplicaNote
-from refjs.core.cluster.part_window import PartWindow
+from refjs.core.cluster.groups.part_window import PartWindow
+from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.raft.messages import Entry, InstallSnapshot
 from refjs.core.replica.snapshot_parts import SnapshotBuilder, SnapshotSource
 from refjs.core.stream.store import MessageStore
@@ -31,15 +31,15 @@ class Topic(IntEnum):
     """A note for the meta group that tells a server of its removal, because Raft sends it nothing after that."""
     RECEIPT_REQUEST = 9
     RECEIPT = 10
-    """These two notes belong to no group (``cluster.peer_receipts``). They need ``RULES_11``."""
+    """These two notes belong to no group (``cluster.clients.peer_receipts``). They need ``RULES_11``."""
     OUTPUT_FULL = 11
     OUTPUT_DRAINED = 12
-    """These two notes belong to no group either (``cluster.peer_outputs``)."""
+    """These two notes belong to no group either (``cluster.clients.peer_outputs``)."""
 
 
 @final
 class Download:
-    """A follower's progress in fetching a snapshot (``cluster.snapshot_download``)."""
+    """A follower's progress in fetching a snapshot (``cluster.disks.snapshot_download``)."""
 
     def __init__(self, builder: SnapshotBuilder, checkpoint: bytes, survivors: dict[Seq, bytes]) -> None:
         self.builder = builder
@@ -84,7 +84,7 @@ class ReplicaWork:
         """Whether a transfer or a repair has another step to do in the next turn."""
         self.notes: list[ReplicaNote] = []
 
-        # Catching up: see ``cluster.snapshot_download``.
+        # Catching up: see ``cluster.disks.snapshot_download``.
         self.sources: dict[int, tuple[SnapshotSource, Nanos]] = {}
         """The leader's snapshots by Raft index, each with the time at which it was last read."""
         self.windows: dict[ServerId, PartWindow] = {}

@@ -1,6 +1,6 @@
 """The sans-IO route protocol, which consists of a text handshake followed by binary frames.
 
-A frame is a four-byte big-endian length followed by that many bytes. Each frame contains either a ``cluster.codec``
+A frame is a four-byte big-endian length followed by that many bytes. Each frame contains either a ``codec``
 message or a control message (a ping, a pong or an updated server description). The parser accepts arbitrary bytes.
 Invalid input produces one ``RouteViolation``, after which the parser ignores all input.
 """
@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias, final
 
-from refjs.core.cluster import codec
-from refjs.core.cluster.events import NodeEffect, SendPeer
-from refjs.core.cluster.hello import Hello, parse_hello
-from refjs.core.cluster.messages import PeerMessage
+from refjs.core.cluster.routes import codec
+from refjs.core.cluster.routes.events import NodeEffect, SendPeer
+from refjs.core.cluster.routes.hello import Hello, parse_hello
+from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.engine.events import Effect
 from refjs.core.storage.codec import CorruptData
 from refjs.core.types.units import ServerId

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, assert_never, final
 
-from refjs.core.cluster.messages import (
+from refjs.core.cluster.routes.messages import (
     AccountNote,
     GroupAbandoned,
     GroupMembersFinal,

@@ -11,23 +11,23 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.core.cluster import snapshot_download
-from refjs.core.cluster.full_disk import (
+from refjs.core.cluster.disks import snapshot_download
+from refjs.core.cluster.disks.full_disk import (
     attach_reclaimer_if_needed,
     can_compact_early,
     has_room_for_secure_delete,
     has_room_to_compact,
     reclaim_and_compress_step,
 )
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.group_bodies import GroupBodies
-from refjs.core.cluster.logs import META, ClusterLogs
-from refjs.core.cluster.memory_streams import MemoryStreamFiles
-from refjs.core.cluster.messages import ReplicaNote
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_work import Topic
 from refjs.core.cluster.recovery import damaged_logs, message_repair
 from refjs.core.cluster.recovery.salvage import salvage_broken_leader
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.replica_work import Topic
+from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import NO_PAST

@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.core.cluster.messages import ReplicaNote
-from refjs.core.cluster.replica_work import Topic
-from refjs.core.cluster.roster import SILENCE_MAX, Roster
+from refjs.core.cluster.groups.replica_work import Topic
+from refjs.core.cluster.routes.messages import ReplicaNote
+from refjs.core.cluster.routes.roster import SILENCE_MAX, Roster
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.receipts import Receipt
 from refjs.core.storage.codec import CorruptData, Reader, Writer

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.raft.messages import EntryKind

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import final
 
-from refjs.core.cluster.hello import Hello
+from refjs.core.cluster.routes.hello import Hello
 
 
 @final

@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.group_bodies import GroupBodies
-from refjs.core.cluster.logs import ClusterLogs
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.placement import DISK_FULL
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.raft.durable_state import NO_PAST

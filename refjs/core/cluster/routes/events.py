@@ -13,7 +13,7 @@ from refjs.core.types.capability import ALL_CAPABILITIES, Capabilities
 from refjs.core.types.units import ServerId
 
 if TYPE_CHECKING:
-    from refjs.core.cluster.messages import PeerMessage
+    from refjs.core.cluster.routes.messages import PeerMessage
 
 
 @final
@@ -67,7 +67,7 @@ class PeerLost:
 @final
 @dataclass(slots=True)
 class ClusterBootstrapped:
-    """The servers in ``members`` have agreed to form a JetStream cluster (see ``cluster.bootstrap``)."""
+    """The servers in ``members`` have agreed to form a JetStream cluster (see ``cluster.routes.bootstrap``)."""
 
     members: tuple[ServerId, ...]
 

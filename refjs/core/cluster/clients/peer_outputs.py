@@ -10,9 +10,9 @@ from contextlib import suppress
 from typing import final
 
 from refjs.core.account.account import Account
-from refjs.core.cluster.messages import ReplicaNote
-from refjs.core.cluster.replica_work import Topic
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.groups.replica_work import Topic
+from refjs.core.cluster.routes.messages import ReplicaNote
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.outputs import Outputs
 from refjs.core.engine.router import RouteTo
 from refjs.core.storage.codec import CorruptData, Reader, Writer

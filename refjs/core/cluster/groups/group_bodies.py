@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.core.cluster.stray_entries import find_messages_to_move
+from refjs.core.cluster.groups.stray_entries import find_messages_to_move
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.encoding import decode_entry, decode_snapshot, encode_snapshot, entry_data_offset
 from refjs.core.raft.messages import Entry, Snapshot

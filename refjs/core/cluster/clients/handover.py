@@ -4,11 +4,11 @@ A leader that has begun a Raft leadership transfer serves nothing, and its succe
 request that arrived in between would get no response. A handover closes that gap:
 
 1. The leader sends ``PAUSE`` to every server. Each server delays its clients' messages for the group
-   (``cluster.paused_input``) and replies with ``PAUSED``.
+   (``cluster.clients.paused_input``) and replies with ``PAUSED``.
 2. A route keeps its order, so the leader has received every earlier request once it has all replies. The leader
    answers those requests, sends its pins and fast batches to the successor, and starts the Raft leadership transfer.
 3. The next leader advertises its subscriptions and sends ``RESUME``. Each server then processes the delayed messages,
-   and the old leader repeats the pull requests that were waiting (``cluster.pull_recovery``).
+   and the old leader repeats the pull requests that were waiting (``cluster.clients.pull_recovery``).
 
 A handover only delays publishes before they are routed. It never copies or resends one, so the safety of a group does
 not depend on it. Each step has a timeout, after which the transfer proceeds and the servers resume.
@@ -21,14 +21,14 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import META, ClusterLogs
-from refjs.core.cluster.messages import HandoverNotice, HandoverScope, HandoverStage, ReplicaNote
-from refjs.core.cluster.paused_input import PausedInput
-from refjs.core.cluster.pull_recovery import PullRecovery
-from refjs.core.cluster.replica_work import Topic
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.clients.paused_input import PausedInput
+from refjs.core.cluster.clients.pull_recovery import PullRecovery
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.replica_work import Topic
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.messages import HandoverNotice, HandoverScope, HandoverStage, ReplicaNote
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.consumer.request_queue import PullRequest
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.timers import Timer

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.core.cluster.group import Group
+from refjs.core.cluster.groups.group import Group
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.types.units import HOUR, SECOND, Nanos
 

@@ -17,8 +17,8 @@ from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.messages import (
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.messages import (
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,

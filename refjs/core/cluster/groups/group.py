@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar, final
 
-from refjs.core.cluster.catch_up import CatchUp
-from refjs.core.cluster.group_bodies import GroupBodies
-from refjs.core.cluster.membership_change import CAUGHT_UP, MembershipProgress
-from refjs.core.cluster.memory_streams import MemoryStreamFiles
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.replica_work import ReplicaWork
+from refjs.core.cluster.groups.catch_up import CatchUp
+from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.cluster.groups.membership_change import CAUGHT_UP, MembershipProgress
+from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_work import ReplicaWork
 from refjs.core.engine.timers import Timer
 from refjs.core.raft.durable_state import NO_PAST, NOBODY
 from refjs.core.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, final
 from refjs.core.account.account import Account
 from refjs.core.account.sharing_rules import local_service_subject
 from refjs.core.broker.broker import Broker
-from refjs.core.cluster.messages import HandoverScope
+from refjs.core.cluster.routes.messages import HandoverScope
 from refjs.core.engine.events import ConnectionClosed, LeafReceived, Received
 from refjs.core.subject.grammar import matches, patterns_overlap
 from refjs.core.subject.interest import Interest

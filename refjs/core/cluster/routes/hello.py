@@ -50,7 +50,7 @@ class Hello:
     bootstrapped: bool = False
     """Whether the server is already a member of a JetStream cluster."""
     initial_members: tuple[str, ...] = ()
-    """The sorted initial members that the server proposes for a new cluster (see ``cluster.bootstrap``)."""
+    """The sorted initial members that the server proposes for a new cluster (see ``cluster.routes.bootstrap``)."""
     user: str = ""
     password: str = ""
     auth_required: bool = False

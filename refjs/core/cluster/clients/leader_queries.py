@@ -6,10 +6,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeAlias, final
 
-from refjs.core.cluster.events import SendPeer
-from refjs.core.cluster.logs import ClusterLogs
-from refjs.core.cluster.messages import LeaderQuery, LeaderReply
-from refjs.core.cluster.roster import Roster
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.routes.events import SendPeer
+from refjs.core.cluster.routes.messages import LeaderQuery, LeaderReply
+from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.cluster_view import ReplyCallback
 from refjs.core.engine.timers import Timer
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId

@@ -184,7 +184,7 @@ class GroupAbandoned:
 
 @unique
 class HandoverStage(IntEnum):
-    """The steps of a handover (``cluster.handover``). The values are sent to other servers."""
+    """The steps of a handover (``cluster.clients.handover``). The values are sent to other servers."""
 
     PAUSE = 1
     PAUSED = 2
@@ -234,7 +234,7 @@ class AccountNote:
 
 @final
 class ReplicaNote:
-    """A request or an answer between two replicas of ``group``. ``cluster.replica_work.Topic`` lists the topics."""
+    """A request or an answer between two replicas of ``group``. ``replica_work.Topic`` lists the topics."""
 
     __slots__ = ("body", "group", "sender", "topic")
 

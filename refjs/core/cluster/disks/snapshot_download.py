@@ -10,14 +10,14 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from refjs.core.cluster.group import Group
-from refjs.core.cluster.logs import ClusterLogs
-from refjs.core.cluster.messages import ReplicaNote
-from refjs.core.cluster.part_window import PartWindow
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import ClusterLogs
+from refjs.core.cluster.groups.part_window import PartWindow
+from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.cluster.groups.replica_work import IN_PARTS, Download, Topic
 from refjs.core.cluster.recovery.damaged_logs import read_surviving_bodies
 from refjs.core.cluster.recovery.message_repair import read_body_or_repair
-from refjs.core.cluster.replica_health import ReplicaHealth
-from refjs.core.cluster.replica_work import IN_PARTS, Download, Topic
+from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.follower import needs_snapshot
 from refjs.core.raft.messages import InstallSnapshot, Snapshot

@@ -1,0 +1,1 @@
+"""A server's Raft groups: their logs, their members, their stored messages and their health."""
