@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.libraries.findings import group_by_cause
 from refjs.libraries.record import Harm
 from refjs.libraries.scenarios import select_scenarios

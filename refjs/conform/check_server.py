@@ -9,17 +9,17 @@ from pathlib import Path
 from typing import Final
 
 from refjs.conform import corpus
-from refjs.conform.inprocess import in_process
+from refjs.conform.connections.inprocess import in_process
+from refjs.conform.connections.link import Link, SocketLink, TargetError, parse_url
+from refjs.conform.connections.redaction import redact_url, redacted_target_name
+from refjs.conform.language.limits import MAX_JOBS
+from refjs.conform.language.vector import VectorError
 from refjs.conform.levels import Level
-from refjs.conform.limits import MAX_JOBS
-from refjs.conform.link import Link, SocketLink, TargetError, parse_url
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.redaction import redact_url, redacted_target_name
 from refjs.conform.releases import resolve_to_patch_release
-from refjs.conform.run import LinkFactory, Report, run, with_deviations_as_failures
-from refjs.conform.shared_server import delete_own_streams, refuse_capturing_streams
-from refjs.conform.survey import Survey, run_basic_vectors
-from refjs.conform.vector import VectorError
+from refjs.conform.running.run import LinkFactory, Report, run, with_deviations_as_failures
+from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
+from refjs.conform.running.survey import Survey, run_basic_vectors
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.profile import profile as profile_of_release
 

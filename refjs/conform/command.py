@@ -18,7 +18,7 @@ from typing import Any, Final, NoReturn
 
 from rich.console import Console
 
-from refjs.conform import corpus, report
+from refjs.conform import corpus
 from refjs.conform.check_server import (
     IN_PROCESS,
     check_server,
@@ -26,7 +26,8 @@ from refjs.conform.check_server import (
     list_shared_servers,
     open_target_server,
 )
-from refjs.conform.concurrency import map_groups_concurrently
+from refjs.conform.connections.link import TargetError
+from refjs.conform.connections.redaction import Secrets, redact_arguments, redact_url
 from refjs.conform.flags import (
     BADGE_HELP,
     EXIT_CODES,
@@ -42,13 +43,11 @@ from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
+from refjs.conform.language.limits import MAX_JOBS, bounded_int_parser
+from refjs.conform.language.vector import VectorError
 from refjs.conform.levels import Level, level_of_vector
-from refjs.conform.limits import MAX_JOBS, bounded_int_parser
-from refjs.conform.link import TargetError
-from refjs.conform.redaction import Secrets, redact_arguments, redact_url
 from refjs.conform.releases import resolve_to_patch_release
-from refjs.conform.report import format_count_with_noun
-from refjs.conform.reports import baseline, failures, generated
+from refjs.conform.reports import baseline, failures, generated, report
 from refjs.conform.reports.as_vector import stable_vector_id
 from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import (
@@ -57,14 +56,15 @@ from refjs.conform.reports.output import (
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
+from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.results import Results
-from refjs.conform.run import LOST, Report, Verdict, probe_version_and_features
-from refjs.conform.selection import Selection
-from refjs.conform.shared_server import delete_own_streams, refuse_capturing_streams
-from refjs.conform.survey import Survey
+from refjs.conform.running.concurrency import map_groups_concurrently
+from refjs.conform.running.run import LOST, Report, Verdict, probe_version_and_features
+from refjs.conform.running.selection import Selection
+from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
+from refjs.conform.running.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
-from refjs.conform.vector import VectorError
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.profile import profile as profile_of_release
 from refjs.core.types.units import HOUR, SECOND

@@ -8,8 +8,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
+from refjs.conform.language.vector import Vector, VectorError, load
 from refjs.conform.releases import reference_release_for
-from refjs.conform.vector import Vector, VectorError, load
 from refjs.core.lazy_dataclass import dataclass
 
 VECTORS: Final = Path(__file__).parent / "vectors"

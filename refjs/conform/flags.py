@@ -6,10 +6,10 @@ import argparse
 from pathlib import Path
 from typing import Final
 
-from refjs.conform.access import ANY_PORT, LOOPBACK, url_with_login_and_options
 from refjs.conform.check_server import IN_PROCESS
+from refjs.conform.connections.access import ANY_PORT, LOOPBACK, url_with_login_and_options
+from refjs.conform.connections.link import TargetError
 from refjs.conform.levels import Level
-from refjs.conform.link import TargetError
 from refjs.conform.scorecard import Scorecard
 from refjs.support.exit_codes import Exit
 

@@ -13,9 +13,9 @@ from rich import box
 from rich.table import Table
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.language.matching import Json
 from refjs.conform.levels import BASICS, Level, level_of_deviation, level_of_vector
-from refjs.conform.matching import Json
-from refjs.conform.run import AS_CONTROL, BLOCKED, BY_CHANCE, NO_LEVEL, Outcome, Report, Verdict
+from refjs.conform.running.run import AS_CONTROL, BLOCKED, BY_CHANCE, NO_LEVEL, Outcome, Report, Verdict
 from refjs.support.terminal import escape_control_chars
 
 

@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import pairwise
 from typing import Final
 
-from refjs.conform.access import TargetError
+from refjs.conform.connections.access import TargetError
 from refjs.conform.flags import add_login_and_tls_flags
 from refjs.core.types.units import SECOND, Nanos
 from refjs.diagnosis.answer import Question, QuestionError, check_question

@@ -10,10 +10,10 @@ from typing import Final
 from rich.console import Console
 
 from refjs.conform import command as conform
+from refjs.conform.connections.redaction import redact_command
 from refjs.conform.flags import write_markdown_and_badge
-from refjs.conform.redaction import redact_command
 from refjs.conform.reports import baseline
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.libraries.reports import ClientReport
 from refjs.libraries.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
 from refjs.libraries.session import Limits

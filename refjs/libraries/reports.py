@@ -11,10 +11,10 @@ from typing import Final, final
 from rich.console import Console
 
 from refjs.conform.levels import Level
-from refjs.conform.report import escape_non_printable, format_count_with_noun
 from refjs.conform.reports.junit import Case, render_junit
 from refjs.conform.reports.page import render_page
-from refjs.conform.run import Verdict
+from refjs.conform.reports.report import escape_non_printable, format_count_with_noun
+from refjs.conform.running.run import Verdict
 from refjs.conform.scorecard import Result, Row, Scorecard
 from refjs.libraries.findings import Finding, group_by_cause, is_fault_line, split_at_fault
 from refjs.libraries.record import Harm, Recovery

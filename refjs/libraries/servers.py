@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from typing import Final, final
 from urllib.parse import urlsplit
 
-from refjs.conform.link import TargetError
+from refjs.conform.connections.link import TargetError
 from refjs.conform.owned.server import OwnedServer
 from refjs.conform.owned.server_group import ServerGroup
 from refjs.control.client import AsyncControl

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import combinations
 from typing import Final, NamedTuple, final
 
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
 from refjs.diagnosis.phrases import printable

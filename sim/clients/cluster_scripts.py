@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Observations, json_body_of
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.setup import Account, Setup

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Request, Step, Trace
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.conform.link import Arrival, Link
-from refjs.conform.vector import Operation, Start, Stop
+from refjs.conform.connections.link import Arrival, Link
+from refjs.conform.language.vector import Operation, Start, Stop
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.clients.application import Application
 from sim.clients.requester import RunOverError

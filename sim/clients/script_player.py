@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 from msgspec.structs import replace
 
+from refjs.conform.connections.link import TargetError
 from refjs.conform.families.recorded import (
     load_recorded_digests,
     response_digest,
@@ -23,7 +24,6 @@ from refjs.conform.families.recorded import (
     trace_digest_key,
 )
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
-from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX, TOLERANCE, raw_refjs_recording, refjs_replies_or_error

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace
 from sim.clients.script_differences import Difference
 from sim.clients.scripts import ADDED, STEP_DOWN

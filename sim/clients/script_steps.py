@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from refjs.conform.link import TargetError
-from refjs.conform.matching import Json
+from refjs.conform.connections.link import TargetError
+from refjs.conform.language.matching import Json
 from refjs.conform.reports.steps import describe_connection_step
 from refjs.conform.traces.compare import Mismatch, Observations, arrival_time_ms, json_body_of
 from refjs.conform.traces.trace import (

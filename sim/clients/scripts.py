@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from refjs.conform.families import cases
 from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate_trace
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, has_message_or_id_expiry
 from refjs.conform.traces.compare import Observations, arrival_time_ms, serialize_without_times
 from refjs.conform.traces.moments import map_timestamps

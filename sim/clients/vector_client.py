@@ -11,13 +11,13 @@ from functools import cache
 from hashlib import sha256
 from typing import Final, final
 
+from refjs.conform.connections.login import AUTH_REQUIRED
 from refjs.conform.corpus import Entry, choose, load_vectors
-from refjs.conform.interpreter import VectorRun
-from refjs.conform.login import AUTH_REQUIRED
-from refjs.conform.matching import PatternError
+from refjs.conform.language.matching import PatternError
+from refjs.conform.language.vector import Need, Pub, Repeat, Request, Step, Vector
 from refjs.conform.reports.vector_steps import as_trace_step
-from refjs.conform.run import derive_unique_name_prefix
-from refjs.conform.vector import Need, Pub, Repeat, Request, Step, Vector
+from refjs.conform.running.interpreter import VectorRun
+from refjs.conform.running.run import derive_unique_name_prefix
 from sim.clients.application import Application
 from sim.clients.link import SimulatedLink
 from sim.clients.requester import RunOverError

@@ -19,9 +19,9 @@ from typing import Any, Final, Self, TypeAlias, final
 
 import pytest
 
-from refjs.conform.inprocess import in_process
-from refjs.conform.link import Arrival, Link, parse_url
-from refjs.conform.vector import Need, Operation
+from refjs.conform.connections.inprocess import in_process
+from refjs.conform.connections.link import Arrival, Link, parse_url
+from refjs.conform.language.vector import Need, Operation
 from refjs.core.types.units import Nanos
 from refjs.core.wire import encode
 from refjs.core.wire.client import ClientParser, MsgReceived

@@ -8,11 +8,11 @@ from functools import cache
 from typing import Any
 
 from refjs.conform import corpus
+from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import OTHER_RELEASE
 from refjs.conform.deviation import Deviation
-from refjs.conform.inprocess import in_process
 from refjs.conform.reports.failures import failures_from_trace_finding
-from refjs.conform.run import Report, Verdict, run
+from refjs.conform.running.run import Report, Verdict, run
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import compare_observations
 from refjs.conform.traces.run import Finding, normalized_refjs_replies

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.conform.inprocess import BrokerLink, Steps, new_broker
-from refjs.conform.link import Link
+from refjs.conform.connections.inprocess import BrokerLink, Steps, new_broker
+from refjs.conform.connections.link import Link
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.events import Effect, Event, Received, Send
 from refjs.core.types.units import Nanos

@@ -10,12 +10,12 @@ from typing import Final
 
 import pytest
 
-from refjs.conform import vector
 from refjs.conform.check_server import link_factory
 from refjs.conform.corpus import Entry
+from refjs.conform.language import vector
 from refjs.conform.reports import generated
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector
-from refjs.conform.run import run
+from refjs.conform.running.run import run
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.testing.peer import RealServer
 from tests.conform.helpers import complaints

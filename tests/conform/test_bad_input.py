@@ -21,11 +21,11 @@ from hypothesis import strategies as st
 
 from refjs.cli.main import main
 from refjs.conform import OwnedServer, TargetError, VectorError, run_vectors
+from refjs.conform.connections.redaction import Secrets, redact_command
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.matching import pair_patterns_to_values
+from refjs.conform.language.matching import pair_patterns_to_values
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.redaction import Secrets, redact_command
 
 SECRET: Final = "hunter2"
 ODD: Final = "[/dev] :smile: \x1b]0;x\x07\x9b\nforged"

@@ -14,7 +14,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from refjs.cli.main import main
-from refjs.conform.link import CANNOT_CONNECT
+from refjs.conform.connections.link import CANNOT_CONNECT
 from refjs.support.exit_codes import Exit
 from refjs.support.terminal import Progress
 from refjs.testing import RefjsServer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.conform.hunting.causes import Causes
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare_observations
 from refjs.conform.traces.differences import first_mismatch_per_lane

@@ -22,7 +22,7 @@ from refjs.conform.generator.degraded import STATES, draw_lane
 from refjs.conform.hunting import degraded
 from refjs.conform.hunting.degraded import DegradedSearch, Lanes, Play, play_on_processes
 from refjs.conform.hunting.on_clusters import ClusterCrashError
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.reports import scripts
 from refjs.conform.reports.summary import describe_failure
 from refjs.core.types.profile import DEFAULT

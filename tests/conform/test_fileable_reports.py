@@ -17,11 +17,12 @@ import pytest
 from msgspec.structs import replace
 
 from refjs.cli.main import main
-from refjs.conform import corpus, vector
+from refjs.conform import corpus
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.known_differences import load_known_differences
+from refjs.conform.language import vector
 from refjs.conform.reports import failures
 from refjs.conform.reports.coverage import Searched
 from refjs.conform.reports.grouping import group_into_findings
@@ -30,7 +31,7 @@ from refjs.conform.reports.judgement import evaluate_results
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import other_forms
 from refjs.conform.reports.steps import describe_steps_to_failure
-from refjs.conform.run import AS_CONTROL, Outcome, Report, Verdict
+from refjs.conform.running.run import AS_CONTROL, Outcome, Report, Verdict
 from refjs.conform.scorecard import Result, scorecard_of
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import Mismatch

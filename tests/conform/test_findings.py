@@ -10,18 +10,18 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.inprocess import in_process
+from refjs.conform.language.vector import build_vector_from_json
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import failure_from_crash, of_vectors
 from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.run import Report, run
+from refjs.conform.running.run import Report, run
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Trace
-from refjs.conform.vector import build_vector_from_json
 from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.conform.vector_findings import findings_of_vector_run

@@ -13,11 +13,11 @@ from typing import Final
 import pytest
 
 import refjs
-from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate_trace, random_trace
 from refjs.conform.generator.streams import get_message
 from refjs.conform.hunting.symptoms import short_step_name
+from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces import trace
 from refjs.conform.traces.compare import MEMBER, compare_observations, json_body_of, normalize_recording
 from refjs.conform.traces.run import normalized_refjs_replies

@@ -8,7 +8,6 @@ from itertools import chain, count, islice
 import pytest
 
 from refjs.conform import corpus
-from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.families.needs import is_trace_applicable, required_api_level
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
@@ -23,6 +22,7 @@ from refjs.conform.hunting.scripts import (
 )
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
+from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import Finding, normalized_refjs_replies

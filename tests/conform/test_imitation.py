@@ -7,15 +7,15 @@ from collections.abc import Iterator
 import pytest
 
 from refjs.conform import corpus, run_vectors
+from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import Entry
-from refjs.conform.differences import diff_message_parts, exact_pattern
-from refjs.conform.imitation import classify_error_line
-from refjs.conform.inprocess import in_process
-from refjs.conform.interpreter import VectorRun
-from refjs.conform.matching import Json
-from refjs.conform.run import BROKEN, Verdict, run, with_deviations_as_failures
+from refjs.conform.language.differences import diff_message_parts, exact_pattern
+from refjs.conform.language.imitation import classify_error_line
+from refjs.conform.language.matching import Json
+from refjs.conform.language.vector import Vector
+from refjs.conform.running.interpreter import VectorRun
+from refjs.conform.running.run import BROKEN, Verdict, run, with_deviations_as_failures
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
-from refjs.conform.vector import Vector
 from tests.conform.foreign import HARMFUL, HARMLESS
 from tests.conform.helpers import disguised
 

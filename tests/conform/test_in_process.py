@@ -11,11 +11,11 @@ from typing import Any, Final, final
 import pytest
 
 from refjs.conform import corpus
+from refjs.conform.connections.inprocess import in_process
+from refjs.conform.connections.link import Arrival, Link
 from refjs.conform.corpus import Entry
-from refjs.conform.inprocess import in_process
-from refjs.conform.link import Arrival, Link
-from refjs.conform.run import Verdict, run
-from refjs.conform.vector import build_vector_from_json
+from refjs.conform.language.vector import build_vector_from_json
+from refjs.conform.running.run import Verdict, run
 from refjs.core.types.units import Nanos
 from tests.conform.helpers import complaints, skipped
 

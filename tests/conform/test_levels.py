@@ -14,12 +14,12 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.conform import corpus
+from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import Profile
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.draft import Option
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scripts import Need, RandomCases
-from refjs.conform.inprocess import in_process
 from refjs.conform.levels import (
     BASICS,
     Level,
@@ -30,10 +30,10 @@ from refjs.conform.levels import (
     needs_global_subjects,
 )
 from refjs.conform.reports import generated
-from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
+from refjs.conform.running.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
+from refjs.conform.running.selection import Selection
+from refjs.conform.running.survey import Survey, run_basic_vectors
 from refjs.conform.scorecard import Result, scorecard_of
-from refjs.conform.selection import Selection
-from refjs.conform.survey import Survey, run_basic_vectors
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Request
 from tests.conform import foreign

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conform.matching import (
+from refjs.conform.language.matching import (
     ABSENT,
     PatternError,
     Scope,

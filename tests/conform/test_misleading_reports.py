@@ -15,25 +15,25 @@ from msgspec import structs
 from rich.console import Console
 
 from refjs.conform import corpus
+from refjs.conform.connections.inprocess import in_process
+from refjs.conform.connections.link import Link
 from refjs.conform.corpus import Entry, Profile
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting import reproduction
-from refjs.conform.inprocess import in_process
-from refjs.conform.interpreter import NOTHING_RECEIVED, Failure
+from refjs.conform.language.vector import Need, Operation
 from refjs.conform.levels import Level
-from refjs.conform.link import Link
 from refjs.conform.owned.server import HUNG
-from refjs.conform.report import print_scorecard_and_skips
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.grouping import group_into_findings
+from refjs.conform.reports.report import print_scorecard_and_skips
 from refjs.conform.reports.steps import describe_steps_to_failure, plain
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.run import Outcome, Report, Verdict, run
+from refjs.conform.running.interpreter import NOTHING_RECEIVED, Failure
+from refjs.conform.running.run import Outcome, Report, Verdict, run
+from refjs.conform.running.survey import Survey
 from refjs.conform.scorecard import scorecard_of
-from refjs.conform.survey import Survey
 from refjs.conform.traces.builder import Case
-from refjs.conform.vector import Need, Operation
 from refjs.core.wire.client import MsgReceived
 from tests.conform.foreign import HARMFUL, Change, Disguised, in_messages, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.conform import corpus
-from refjs.conform.run import Report, run
+from refjs.conform.running.run import Report, run
 from tests.conform import mutants
 from tests.conform.mutants import Mutant, misspoken, rewritten
 

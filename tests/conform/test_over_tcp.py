@@ -11,7 +11,7 @@ import pytest
 from refjs.conform import corpus
 from refjs.conform.check_server import link_factory, run_vectors
 from refjs.conform.releases import known_failure_baseline
-from refjs.conform.run import run
+from refjs.conform.running.run import run
 from refjs.core.types.profile import DEFAULT
 from refjs.testing.peer import RealServer, RefjsServer
 from tests.conform.helpers import complaints, skipped

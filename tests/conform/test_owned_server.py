@@ -15,11 +15,11 @@ from typing import Final
 import pytest
 
 from refjs.conform.check_server import run_vectors
-from refjs.conform.link import TargetError
+from refjs.conform.connections.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned import server as owned
 from refjs.conform.owned.server_group import ServerGroup
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.support.processes.supervisor import poll_for
 from tests.conform.helpers import complaints
 

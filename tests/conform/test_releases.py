@@ -17,7 +17,7 @@ from refjs.conform.releases import (
     reference_release_for,
     resolve_to_patch_release,
 )
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.core.types.profile import DEFAULT, RELEASES
 from refjs.support.exit_codes import Exit
 from tools.releases import ranges

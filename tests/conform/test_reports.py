@@ -17,19 +17,20 @@ from typing import Any
 import pytest
 
 from refjs.cli.main import main
-from refjs.conform import corpus, reproduce, vector
+from refjs.conform import corpus, reproduce
+from refjs.conform.connections.inprocess import EPOCH, BrokerLink, new_broker
+from refjs.conform.connections.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped, Untried
-from refjs.conform.inprocess import EPOCH, BrokerLink, new_broker
-from refjs.conform.interpreter import VectorRun
-from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
-from refjs.conform.report import truncate_rule_text
+from refjs.conform.language import vector
 from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.as_vector import convert_to_vector
+from refjs.conform.reports.report import truncate_rule_text
 from refjs.conform.reports.steps import describe_steps_to_failure
+from refjs.conform.running.interpreter import VectorRun
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace

@@ -9,8 +9,8 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.connections.link import TargetError
 from refjs.conform.hunting.comparisons import make_restarter
-from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.trace import Restart
 

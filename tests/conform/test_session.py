@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import count
 
-from refjs.conform.session import Session, Subscription
+from refjs.conform.connections.session import Session, Subscription
 from refjs.core.wire.client import PONG
 
 

@@ -15,15 +15,15 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.conform import OwnedServer, TargetError, Verdict, run_vectors
-from refjs.conform.access import access_of, url_with_login_and_options, url_with_port_placeholder
+from refjs.conform.connections.access import access_of, url_with_login_and_options, url_with_port_placeholder
+from refjs.conform.connections.login import add_credentials_to_connect
+from refjs.conform.connections.redaction import Secrets, redact_url
 from refjs.conform.corpus import VECTORS
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.verdicts import Operated
-from refjs.conform.login import add_credentials_to_connect
 from refjs.conform.owned.server_pool import NO_SETTING
-from refjs.conform.redaction import Secrets, redact_url
-from refjs.conform.run import BLOCKED, NO_LOGIN
+from refjs.conform.running.run import BLOCKED, NO_LOGIN
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.support.processes.ports import find_free_port
 from refjs.testing import identities

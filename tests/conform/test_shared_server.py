@@ -13,15 +13,15 @@ import pytest
 
 from refjs.conform import corpus
 from refjs.conform.check_server import link_factory, run_vectors
+from refjs.conform.connections.link import Arrival, Link, SocketLink, TargetError
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
-from refjs.conform.interpreter import VectorRun
-from refjs.conform.leftovers import send_requests
-from refjs.conform.link import Arrival, Link, SocketLink, TargetError
-from refjs.conform.matching import PatternError
-from refjs.conform.shared_server import SUITE_SUBJECTS
+from refjs.conform.language.matching import PatternError
+from refjs.conform.language.vector import Message, Request
+from refjs.conform.running.interpreter import VectorRun
+from refjs.conform.running.leftovers import send_requests
+from refjs.conform.running.shared_server import SUITE_SUBJECTS
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
-from refjs.conform.vector import Message, Request
 from refjs.core.subject.grammar import matches
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.peer import RefjsServer

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.ack_floors import round_down_ack_floors
 from refjs.conform.traces.compare import Observations
 

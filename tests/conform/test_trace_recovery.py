@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Observations, compare_observations
 from refjs.conform.traces.replay import _accept_unconnected_sources
 from tests.support.restart_masks import corrected

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.conform.inprocess import EPOCH, BrokerLink
+from refjs.conform.connections.inprocess import EPOCH, BrokerLink
 from refjs.conform.traces.compare import compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import normalized_refjs_replies

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.conform.inprocess import EPOCH, BrokerLink
-from refjs.conform.matching import Json
+from refjs.conform.connections.inprocess import EPOCH, BrokerLink
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import play

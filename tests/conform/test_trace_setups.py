@@ -19,7 +19,7 @@ from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Fatal, Message, Search, Searcher, Untried
 from refjs.conform.hunting.shrink import shrink_finding_trace
 from refjs.conform.hunting.trace_command import describe_finding
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.owned import setups
 from refjs.conform.traces import trace as traces
 from refjs.conform.traces.builder import TraceBuilder

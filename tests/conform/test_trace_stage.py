@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.conform.connections.inprocess import EPOCH, BrokerLink
 from refjs.conform.generator.clients import disconnect
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, random_trace
-from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.stage import Stage
 from refjs.conform.traces.trace import Connect, Trace

@@ -11,9 +11,9 @@ import jsonschema
 import pytest
 
 from refjs.conform import catalogue, corpus
-from refjs.conform.limits import MAX_FILE_BYTES
-from refjs.conform.matching import PatternError
-from refjs.conform.vector import SCHEMA, STEPS, Message, Vector, VectorError, load, parse_vector
+from refjs.conform.language.limits import MAX_FILE_BYTES
+from refjs.conform.language.matching import PatternError
+from refjs.conform.language.vector import SCHEMA, STEPS, Message, Vector, VectorError, load, parse_vector
 from tests.support.saved_files import ways_to_save
 
 PATHS = sorted(corpus.VECTORS.rglob("*.json"))

@@ -6,7 +6,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
-from refjs.conform.run import Report
+from refjs.conform.running.run import Report
 
 
 def findings_of_vector_run(report: Report) -> list[Deviation]:

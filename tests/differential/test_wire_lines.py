@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conform.inprocess import EPOCH, BrokerLink
+from refjs.conform.connections.inprocess import EPOCH, BrokerLink
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.options import BrokerOptions
 from refjs.testing.peer import RealServer

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from refjs.conform.link import Arrival, Link
+from refjs.conform.connections.link import Arrival, Link
 from refjs.core.types.units import SECOND, Nanos
 from refjs.diagnosis import Question
 from refjs.explain.live.examination import Report, answer_or_list_problems, listen_and_collect_facts

@@ -30,9 +30,9 @@ from refjs.conform.hunting.scripts import (
     restart_or_timing_requirement,
     select_generated_cases,
 )
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error

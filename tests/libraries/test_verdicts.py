@@ -10,7 +10,7 @@ from typing import Literal
 import pytest
 from rich.console import Console
 
-from refjs.conform.run import Verdict
+from refjs.conform.running.run import Verdict
 from refjs.libraries.driver import Event
 from refjs.libraries.findings import group_by_cause
 from refjs.libraries.judge import Application

@@ -11,7 +11,7 @@ from contextlib import suppress
 from random import Random
 from typing import Final, NamedTuple
 
-from refjs.conform.inprocess import BrokerLink, new_broker
+from refjs.conform.connections.inprocess import BrokerLink, new_broker
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import Restart, Trace

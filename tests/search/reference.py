@@ -11,10 +11,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from refjs.conform.connections.link import TargetError
 from refjs.conform.generator import clients, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS
-from refjs.conform.link import TargetError
 from refjs.conform.traces.builder import FULL_INFO
 from refjs.conform.traces.trace import (
     MARK,

@@ -17,8 +17,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from refjs.conform.connections.link import SocketLink
 from refjs.conform.generator.draft import Option
-from refjs.conform.link import SocketLink
 from refjs.conform.traces.builder import FULL_INFO
 from refjs.conform.traces.play import await_pongs, play, send_step
 from refjs.conform.traces.player import Player

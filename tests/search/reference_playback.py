@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from refjs.conform.link import Link
+from refjs.conform.connections.link import Link
 from refjs.conform.traces.play import await_pongs, receive_for_players, restart_server, send_step
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import PREFIX, LocalServer

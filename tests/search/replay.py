@@ -13,9 +13,9 @@ from random import Random
 from typing import Final, NamedTuple
 from unittest.mock import patch
 
+from refjs.conform.connections.inprocess import BrokerLink, new_broker
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER
-from refjs.conform.inprocess import BrokerLink, new_broker
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import Trace

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from refjs.conform.generator.generate import generate_trace
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import decode, encode, read
 from refjs.core.types.units import MILLISECOND, SECOND

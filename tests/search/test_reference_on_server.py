@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from refjs.conform.generator.generate import random_trace
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace, read
 from refjs.reference import MILLISECOND, SECOND, ApiError, Server, Stream

@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace
 from sim.plans.actions import Ending

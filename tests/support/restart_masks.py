@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any, Final
 from unittest.mock import patch
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces import replay
 from refjs.conform.traces.compare import Mismatch, Observations, json_body_of, without_prefixed_fields
 from refjs.conform.traces.differences import first_mismatch_per_lane

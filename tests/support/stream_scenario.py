@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import STREAM, TraceBuilder
 from refjs.conform.traces.trace import Ack, Trace
 

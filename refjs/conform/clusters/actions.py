@@ -15,8 +15,8 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.conform.endpoint import api_endpoint_of_subject
-from refjs.conform.matching import Json
+from refjs.conform.language.endpoint import api_endpoint_of_subject
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import TraceError
 

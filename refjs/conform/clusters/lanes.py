@@ -23,7 +23,7 @@ from refjs.conform.clusters.views import (
     group_member_names,
     is_unavailable,
 )
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.setups import SYSTEM
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 

@@ -10,11 +10,11 @@ from typing import Final, final
 
 from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, SERVER_ID, Action, Verb, Via
 from refjs.conform.clusters.servers import LEAF, Servers
-from refjs.conform.limits import is_nested_too_deeply
-from refjs.conform.link import TargetError
-from refjs.conform.matching import Json
+from refjs.conform.connections.link import TargetError
+from refjs.conform.connections.session import Session, Subscription
+from refjs.conform.language.limits import is_nested_too_deeply
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.setups import SYSTEM
-from refjs.conform.session import Session, Subscription
 from refjs.core.types.peer_id import peer_id
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire

@@ -14,8 +14,8 @@ from typing import Final, final
 
 from refjs.conform.clusters.actions import OWNER, Layout
 from refjs.conform.clusters.virtual import VirtualCluster
-from refjs.conform.link import Arrival, SocketLink, parse_url
-from refjs.conform.matching import Json
+from refjs.conform.connections.link import Arrival, SocketLink, parse_url
+from refjs.conform.language.matching import Json
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.owned.server import HOST
 from refjs.conform.owned.server_group import CLUSTER, PAUSE_SECONDS, ServerGroup

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from refjs.conform.clusters.operator import API, NO_RESPONDERS, Operator
-from refjs.conform.endpoint import api_endpoint_of_subject
-from refjs.conform.matching import Json
+from refjs.conform.language.endpoint import api_endpoint_of_subject
+from refjs.conform.language.matching import Json
 from refjs.core.types.peer_id import peer_id
 
 HEALTHZ: Final = "/healthz"

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 
 _LONGEST: Final = 48
 

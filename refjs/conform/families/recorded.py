@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import UNORDERED, Observations, serialize_without_times
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.trace import Trace

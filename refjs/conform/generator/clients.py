@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.values import draw_literal_subject, last_seq
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import MEMBER, UNORDERED
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.setup import PASSWORD

@@ -9,7 +9,7 @@ from refjs.conform.generator.draft import Draft, notes_as_strings
 from refjs.conform.generator.publishes import publish
 from refjs.conform.generator.streams import COPY, draw_api_headers
 from refjs.conform.generator.values import HOUR, change_fields, draw_fields, draw_value
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.differences import UNSETTLED
 from refjs.core.api_json import consumer_requests, delivery_requests, fields

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 from refjs.conform.clusters.actions import ACCOUNT, Action, Layout, Verb, Via
 from refjs.conform.clusters.operator import API
 from refjs.conform.clusters.views import ADVISORIES, HEALTHZ, INFO_MESSAGE, JSZ
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 
 _LATER: Final = "2099-01-01T00:00:00Z"
 _HOUR: Final = 3600 * 10**9

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.generator.rehearsal import Rehearsal
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace

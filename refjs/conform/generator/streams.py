@@ -7,7 +7,7 @@ from typing import Final
 from refjs.conform.generator import values
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.values import change_fields, draw_fields, draw_value
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.differences import UNSETTLED
 from refjs.conform.traces.trace import ARCHIVE, Upload

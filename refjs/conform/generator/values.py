@@ -11,7 +11,7 @@ from typing import Final
 
 from refjs.conform.families.needs import api_level_of_field_or_header
 from refjs.conform.generator.draft import Draft, Option, notes_as_strings
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK

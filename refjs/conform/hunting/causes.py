@@ -7,9 +7,9 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.conform.endpoint import api_endpoint_of_subject
 from refjs.conform.hunting.symptoms import difference_signature, features_of_steps, find_step_by_lane, short_step_name
-from refjs.conform.matching import Json
+from refjs.conform.language.endpoint import api_endpoint_of_subject
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import is_creation_time_mismatch
 from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import Finding

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 
+from refjs.conform.connections.link import TargetError
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.fatal import bisect_to_fatal_trace
@@ -14,7 +15,6 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.shrink import shrink_while_failing
-from refjs.conform.link import TargetError
 from refjs.conform.traces.trace import Trace
 
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from rich.console import Console
 
+from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import (
     RELEASE_HELP,
@@ -17,9 +18,8 @@ from refjs.conform.flags import (
 )
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
-from refjs.conform.link import TargetError
-from refjs.conform.report import format_count_with_noun
+from refjs.conform.language.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
+from refjs.conform.language.vector import VectorError
 from refjs.conform.reports import baseline
 from refjs.conform.reports.judgement import redact_failure
 from refjs.conform.reports.output import (
@@ -28,8 +28,8 @@ from refjs.conform.reports.output import (
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
+from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.terminal import print_finding_line
-from refjs.conform.vector import VectorError
 from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command

@@ -16,12 +16,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias, final
 
+from refjs.conform.connections.link import Link, SocketLink, TargetError
+from refjs.conform.connections.paired_link import PairedLink, generate_name_prefix
 from refjs.conform.hunting.on_clusters import OnClusters
 from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.scripts import Need
-from refjs.conform.link import Link, SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.paired_link import PairedLink, generate_name_prefix
 from refjs.conform.traces.compare import ANY_TIME, Observations, normalize_recording
 from refjs.conform.traces.control import compare_with_control
 from refjs.conform.traces.differences import first_mismatch_per_lane

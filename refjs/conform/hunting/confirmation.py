@@ -9,18 +9,18 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform.access import url_with_port_placeholder
-from refjs.conform.concurrency import map_groups_concurrently
+from refjs.conform.connections.access import url_with_port_placeholder
+from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.levels import needs_global_subjects
-from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import reproduce_call_argument
 from refjs.conform.reports.severity import ORDER
+from refjs.conform.running.concurrency import map_groups_concurrently
 from refjs.conform.traces.trace import has_restarts, needs_cluster
 from refjs.support.internal_error import catch_and_record_errors
 

@@ -24,8 +24,10 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from refjs.conform import corpus
-from refjs.conform.access import url_with_port_placeholder
 from refjs.conform.check_server import IN_PROCESS, detect_server_levels
+from refjs.conform.connections.access import url_with_port_placeholder
+from refjs.conform.connections.link import TargetError
+from refjs.conform.connections.redaction import redacted_target_name
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.known_differences import find_known_difference
@@ -35,17 +37,15 @@ from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import Operated, run_vectors_for_verdicts, split_into_sample_and_rest
 from refjs.conform.levels import Level, needs_global_subjects
-from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
-from refjs.conform.redaction import redacted_target_name
-from refjs.conform.report import format_count_with_noun
 from refjs.conform.reports import failures
 from refjs.conform.reports.coverage import Searched
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
+from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.results import Results
-from refjs.conform.run import Outcome, Report, Verdict
-from refjs.conform.selection import Selection
+from refjs.conform.running.run import Outcome, Report, Verdict
+from refjs.conform.running.selection import Selection
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass

@@ -15,7 +15,7 @@ from typing import Final, Literal, NamedTuple, final
 
 import msgspec
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace

@@ -16,11 +16,11 @@ from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias, final
 
+from refjs.conform.connections.link import SocketLink, TargetError
+from refjs.conform.connections.paired_link import ON_CONTROL, PairedLink, generate_name_prefix
 from refjs.conform.hunting.scheduler import FAST, Comparison
-from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.owned.operating import Operator, UnsettledError
 from refjs.conform.owned.server_group import ServerGroup
-from refjs.conform.paired_link import ON_CONTROL, PairedLink, generate_name_prefix
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.player import Recording

@@ -18,9 +18,10 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from refjs.conform import vector
 from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
+from refjs.conform.connections.link import TargetError
+from refjs.conform.connections.redaction import Secrets
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
@@ -30,15 +31,14 @@ from refjs.conform.hunting.fatal import play_ignoring_differences
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.scripts import Need
-from refjs.conform.interpreter import VectorRun
-from refjs.conform.link import TargetError
-from refjs.conform.matching import Json
+from refjs.conform.language import vector
+from refjs.conform.language.matching import Json
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.redaction import Secrets
 from refjs.conform.reports import failures
 from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.run import Outcome, Verdict, issue_token, probe_version_and_features
+from refjs.conform.running.interpreter import VectorRun
+from refjs.conform.running.run import Outcome, Verdict, issue_token, probe_version_and_features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field

@@ -14,6 +14,7 @@ from itertools import islice, takewhile
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, TypeAlias, final
 
+from refjs.conform.connections.link import TargetError
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.causes import Cause, Causes
@@ -25,11 +26,10 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import BATCH, STANDALONE, Need, Part, RandomCases, build_generated_cases
 from refjs.conform.hunting.triage import Dropped, Triage
-from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.report import format_count_with_noun
-from refjs.conform.selection import Selection
-from refjs.conform.shared_server import delete_own_streams
+from refjs.conform.reports.report import format_count_with_noun
+from refjs.conform.running.selection import Selection
+from refjs.conform.running.shared_server import delete_own_streams
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.setup import Account, Setup

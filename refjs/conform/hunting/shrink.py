@@ -24,7 +24,7 @@ from refjs.conform.hunting.scheduler import (
 )
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import Signature, difference_signature, has_symptom, is_read_only_or_refused
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.replication import add_counterparts, add_replicas

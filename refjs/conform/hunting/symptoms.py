@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeGuard
 
-from refjs.conform.endpoint import PUBLISH, api_endpoint_of_subject
-from refjs.conform.matching import Json
+from refjs.conform.language.endpoint import PUBLISH, api_endpoint_of_subject
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.player import is_answered_immediately
 from refjs.conform.traces.run import Finding

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 from rich.console import Console
 
+from refjs.conform.connections.redaction import Secrets
 from refjs.conform.flags import SERVER_EXIT_CODES, START_HELP
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
@@ -22,9 +23,8 @@ from refjs.conform.hunting.campaign import Campaign, Source
 from refjs.conform.hunting.check import shrink_findings
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.known_differences import find_known_difference
-from refjs.conform.limits import MAX_SEED, bounded_int_parser
+from refjs.conform.language.limits import MAX_SEED, bounded_int_parser
 from refjs.conform.owned import OwnedServer
-from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts

@@ -12,9 +12,9 @@ from msgspec import structs
 from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
-from refjs.conform.interpreter import step_index_from_location
 from refjs.conform.reports import failures
-from refjs.conform.run import AS_CONTROL, BY_CHANCE, NOT_ON_CONTROL, Outcome, Report, Verdict
+from refjs.conform.running.interpreter import step_index_from_location
+from refjs.conform.running.run import AS_CONTROL, BY_CHANCE, NOT_ON_CONTROL, Outcome, Report, Verdict
 from refjs.conform.traces.builder import Case
 from refjs.core.lazy_dataclass import dataclass
 

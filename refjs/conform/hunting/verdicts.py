@@ -11,16 +11,16 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Final, final
 
-from refjs.conform.access import url_with_port_placeholder
 from refjs.conform.check_server import check_server, link_factory
+from refjs.conform.connections.access import url_with_port_placeholder
+from refjs.conform.connections.link import CANNOT_CONNECT
 from refjs.conform.corpus import Entry
-from refjs.conform.interpreter import CLOSED
+from refjs.conform.language.vector import Need
 from refjs.conform.levels import needs_global_subjects
-from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.run import LOST, NO_TIME, Outcome, Report, Verdict, run
-from refjs.conform.vector import Need
+from refjs.conform.running.interpreter import CLOSED
+from refjs.conform.running.run import LOST, NO_TIME, Outcome, Report, Verdict, run
 
 _JOBS: Final = 16
 """The number of concurrent vectors. Vectors spend most of their time waiting."""

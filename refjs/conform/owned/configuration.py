@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from refjs.conform.link import TargetError
-from refjs.conform.matching import Json
-from refjs.conform.redaction import redact_command
+from refjs.conform.connections.link import TargetError
+from refjs.conform.connections.redaction import redact_command
+from refjs.conform.language.matching import Json
 
 UNSUPPORTED: Final = 77
 """The exit code with which an adapter reports that its server has no equivalent of a setting."""

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.link import SocketLink, TargetError
-from refjs.conform.matching import Json
+from refjs.conform.connections.link import SocketLink, TargetError
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.server_group import ServerGroup
 from refjs.conform.traces.replication import BRINGS_BACK
 from refjs.conform.traces.setup import PASSWORD

@@ -14,11 +14,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
 
-from refjs.conform.access import ANY_PORT, LOOPBACK, access_of
-from refjs.conform.link import TargetError, parse_url
-from refjs.conform.matching import Json
+from refjs.conform.connections.access import ANY_PORT, LOOPBACK, access_of
+from refjs.conform.connections.link import TargetError, parse_url
+from refjs.conform.connections.redaction import Secrets, redact_command
+from refjs.conform.language.matching import Json
 from refjs.conform.owned import configuration
-from refjs.conform.redaction import Secrets, redact_command
 from refjs.support.processes import supervisor
 from refjs.support.processes.ports import find_free_port
 from refjs.support.processes.supervisor import poll_for

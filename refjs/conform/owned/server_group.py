@@ -7,8 +7,8 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Final, Self, final
 
-from refjs.conform.link import TargetError
-from refjs.conform.matching import Json
+from refjs.conform.connections.link import TargetError
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.server import HOST, OwnedServer
 from refjs.support.processes.cluster_wiring import ClusterWiring
 

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Final, Self, final
 
-from refjs.conform.access import url_with_port_placeholder
-from refjs.conform.link import Arrival, Link, SocketLink, parse_url
-from refjs.conform.matching import Json
+from refjs.conform.connections.access import url_with_port_placeholder
+from refjs.conform.connections.link import Arrival, Link, SocketLink, parse_url
+from refjs.conform.language.matching import Json
+from refjs.conform.language.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
 from refjs.conform.owned.configuration import UnsupportedError
 from refjs.conform.owned.server import OwnedServer
 from refjs.conform.owned.server_group import ServerGroup
-from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
 from refjs.core.types.units import Nanos
 
 NO_SETTING: Final = "not run: the adapter cannot express the vector's settings"

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from refjs.conform.link import SocketLink, TargetError
-from refjs.conform.matching import Json
+from refjs.conform.connections.link import SocketLink, TargetError
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
 from refjs.conform.owned.server import OwnedServer
 from refjs.conform.traces.play import play

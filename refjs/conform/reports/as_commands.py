@@ -8,9 +8,8 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
-from refjs.conform import vector
 from refjs.conform.deviation import Deviation
-from refjs.conform.interpreter import step_index_from_location
+from refjs.conform.language import vector
 from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.reports.as_wire import SAMPLE
 from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step
@@ -18,6 +17,7 @@ from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.program import format_comment
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.trace_program import PREFIX, list_created_streams
+from refjs.conform.running.interpreter import step_index_from_location
 from refjs.conform.traces.trace import MARK, REST, Request, Restart, Step
 
 _START: Final = 'nats-server -js -a 127.0.0.1 -p "$PORT" -sd "$STORE" 2>>"$STORE/log" & sleep 1'

@@ -6,8 +6,8 @@ import json
 
 from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
+from refjs.conform.language.matching import Json
 from refjs.conform.levels import level_of_deviation
-from refjs.conform.matching import Json
 from refjs.conform.reports import rules
 from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.scripts import Scripts

@@ -16,8 +16,8 @@ from hashlib import sha256
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.differences import required_fields
-from refjs.conform.matching import Json
+from refjs.conform.language.differences import required_fields
+from refjs.conform.language.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import MEMBER, UNORDERED

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.conform import vector
-from refjs.conform.inprocess import in_process
-from refjs.conform.interpreter import VectorRun
-from refjs.conform.link import Arrival, Link
-from refjs.conform.matching import Json
+from refjs.conform.connections.inprocess import in_process
+from refjs.conform.connections.link import Arrival, Link
+from refjs.conform.language import vector
+from refjs.conform.language.matching import Json
+from refjs.conform.language.vector import Need, Operation
 from refjs.conform.reports.as_vector import NoVectorError
-from refjs.conform.vector import Need, Operation
+from refjs.conform.running.interpreter import VectorRun
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import Nanos
 from refjs.support.frames import decode_utf8_lossless

@@ -17,14 +17,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
-from refjs.conform.json_file import JsonFileError
+from refjs.conform.language import json_file
+from refjs.conform.language.json_file import JsonFileError
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.run import Report
+from refjs.conform.running.run import Report
 
 HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object such as {"STR-DUP-001/1": "the reason"}'
 

@@ -9,8 +9,8 @@ from enum import StrEnum, unique
 from typing import Final, NamedTuple
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.endpoint import api_endpoint_of_subject
-from refjs.conform.matching import Json
+from refjs.conform.language.endpoint import api_endpoint_of_subject
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Step
 
 _INDEX: Final = re.compile(r"\[\d+\]")

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from refjs.conform.matching import Json
-from refjs.conform.report import format_count_with_noun
-from refjs.conform.run import LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
+from refjs.conform.language.matching import Json
+from refjs.conform.reports.report import format_count_with_noun
+from refjs.conform.running.run import LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
 
 _DROPPED_MAX: Final = 0.1
 """The share of a search's traces, or of one kind of vector, that may stay undecided in a run that passes."""

@@ -11,11 +11,16 @@ from msgspec.structs import replace
 from refjs.conform.clusters.actions import ClusterTrace
 from refjs.conform.clusters.views import Probe
 from refjs.conform.deviation import Deviation
-from refjs.conform.differences import FieldDifference, diff_message_parts, exact_pattern, example_of_expected_message
-from refjs.conform.endpoint import PUBLISH
-from refjs.conform.imitation import Imitation, is_api_response
-from refjs.conform.interpreter import CLOSED, NOTHING_RECEIVED, Failure, step_index_from_location
-from refjs.conform.matching import Json
+from refjs.conform.language.differences import (
+    FieldDifference,
+    diff_message_parts,
+    exact_pattern,
+    example_of_expected_message,
+)
+from refjs.conform.language.endpoint import PUBLISH
+from refjs.conform.language.imitation import Imitation, is_api_response
+from refjs.conform.language.matching import Json
+from refjs.conform.language.vector import Expect, Need, Request, Silent
 from refjs.conform.releases import known
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import MOMENT, Kind, classify_deviation, operation_name_of_step
@@ -23,11 +28,11 @@ from refjs.conform.reports.features import feature_display_name, feature_used_by
 from refjs.conform.reports.identity import id_of_failure
 from refjs.conform.reports.severity import severity_of
 from refjs.conform.reports.vector_steps import as_trace_steps, trace_steps_up_to_index
-from refjs.conform.run import Outcome, Report
+from refjs.conform.running.interpreter import CLOSED, NOTHING_RECEIVED, Failure, step_index_from_location
+from refjs.conform.running.run import Outcome, Report
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import MARK, Step, Trace, has_restarts
-from refjs.conform.vector import Expect, Need, Request, Silent
 from refjs.support.frames import encode_utf8_lossless, parse_headers, parse_status
 
 _REPETITION: Final = re.compile(r" #\d+")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform.interpreter import NOTHING_RECEIVED, Failure
 from refjs.conform.reports.contrast import operation_name_of_step
+from refjs.conform.running.interpreter import NOTHING_RECEIVED, Failure
 from refjs.conform.traces.trace import Request, Step
 
 _ENDPOINTS: Final = {

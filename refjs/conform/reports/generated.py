@@ -13,9 +13,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from refjs.conform import corpus, families, vector
+from refjs.conform import corpus, families
 from refjs.conform.corpus import Entry
-from refjs.conform.matching import Json, PatternError
+from refjs.conform.language import vector
+from refjs.conform.language.matching import Json, PatternError
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
 from refjs.core.types.profile import DEFAULT, Profile, profile

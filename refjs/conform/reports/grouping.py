@@ -18,7 +18,6 @@ from msgspec.structs import replace
 
 from refjs.conform import levels
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.interpreter import step_index_from_location
 from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step, is_read_only, operation_name_of_step
@@ -27,6 +26,7 @@ from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.severity import ORDER
+from refjs.conform.running.interpreter import step_index_from_location
 from refjs.core.types.profile import RELEASES
 
 SAME_ID: Final = "same rule or settings, and same symptom"

@@ -7,7 +7,7 @@ from enum import StrEnum, unique
 from typing import Final
 
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.reports.contrast import Contrast, Kind, classify_deviation, failing_step, operation_name_of_step
 from refjs.conform.reports.steps import capitalise_first_letter, plain
 from refjs.conform.reports.summary import describe_failure

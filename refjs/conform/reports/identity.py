@@ -12,7 +12,7 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.imitation import Imitation
+from refjs.conform.language.imitation import Imitation
 from refjs.conform.reports.contrast import (
     Contrast,
     Kind,

@@ -9,17 +9,16 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec import structs
 
-from refjs.conform import report
+from refjs.conform.connections.redaction import Secrets, redact_command, redacted_target_name
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.levels import Level
 from refjs.conform.owned.server import HUNG
-from refjs.conform.redaction import Secrets, redact_command, redacted_target_name
-from refjs.conform.reports import baseline
+from refjs.conform.reports import baseline, report
 from refjs.conform.reports.contrast import ENDINGS
 from refjs.conform.reports.coverage import Coverage, measure_coverage
 from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace, sorted_by_urgency
 from refjs.conform.reports.results import Results
-from refjs.conform.run import IMITATION, Outcome, Report, Verdict
+from refjs.conform.running.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
 from refjs.support.exit_codes import Exit
 from refjs.support.internal_error import InternalError, catch_and_record_errors

@@ -10,12 +10,11 @@ from typing import Final
 
 from rich.console import Console
 
-from refjs.conform import report
+from refjs.conform.connections.redaction import Secrets, redacted_target_name
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import START_HELP, write_markdown_and_badge
-from refjs.conform.matching import Json
-from refjs.conform.redaction import Secrets, redacted_target_name
-from refjs.conform.reports import baseline
+from refjs.conform.language.matching import Json
+from refjs.conform.reports import baseline, report
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.judgement import Confirm, Judgement, evaluate_results, unique_internal_errors_json
@@ -25,7 +24,7 @@ from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_script
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.terminal import list_details, print_findings
-from refjs.conform.run import Outcome, Verdict
+from refjs.conform.running.run import Outcome, Verdict
 from refjs.core.types.profile import DEFAULT, profile
 from refjs.core.types.units import SECOND
 from refjs.support.internal_error import catch_and_record_errors

@@ -17,10 +17,10 @@ from markupsafe import Markup
 
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.levels import level_of_deviation
-from refjs.conform.report import count_skipped_by_reason, escape_non_printable, format_count_with_noun
 from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.judgement import Judgement
+from refjs.conform.reports.report import count_skipped_by_reason, escape_non_printable, format_count_with_noun
 from refjs.conform.reports.scripts import Scripts
 from refjs.conform.reports.severity import MEANINGS
 from refjs.conform.reports.steps import capitalise_first_letter

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import final
 
-from refjs.conform.matching import Json, format_for_report
+from refjs.conform.language.matching import Json, format_for_report
+from refjs.conform.language.vector import Expect, Recv, Request, Vector
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.vector_steps import as_trace_steps
-from refjs.conform.run import IMITATION, Report, Verdict
-from refjs.conform.vector import Expect, Recv, Request, Vector
+from refjs.conform.running.run import IMITATION, Report, Verdict
 
 
 @final

@@ -12,8 +12,8 @@ import re
 from collections.abc import Mapping
 from typing import Final, TypeAlias, final
 
-from refjs.conform.inprocess import EPOCH
-from refjs.conform.matching import Json
+from refjs.conform.connections.inprocess import EPOCH
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import NOISE
 from refjs.conform.traces.player import Recording
 from refjs.core.wire.client import MsgReceived

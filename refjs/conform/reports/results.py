@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import field
 from typing import final
 
+from refjs.conform.connections.redaction import Secrets
 from refjs.conform.deviation import Deviation
-from refjs.conform.redaction import Secrets
 from refjs.conform.releases import reference_release_for
 from refjs.conform.reports.coverage import Searched
-from refjs.conform.run import Report
+from refjs.conform.running.run import Report
 from refjs.core.lazy_dataclass import dataclass
 from refjs.support.internal_error import InternalError
 

@@ -9,11 +9,10 @@ from contextlib import suppress
 from pprint import pformat
 from typing import Final, NamedTuple
 
-from refjs.conform import vector
 from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
-from refjs.conform.interpreter import step_index_from_location
-from refjs.conform.matching import Absent, Json
+from refjs.conform.language import vector
+from refjs.conform.language.matching import Absent, Json
 from refjs.conform.reports.as_commands import render_nats_commands
 from refjs.conform.reports.as_vector import NoVectorError, Object, convert_to_vector
 from refjs.conform.reports.as_wire import render_wire_transcript
@@ -23,6 +22,7 @@ from refjs.conform.reports.program import format_comment
 from refjs.conform.reports.steps import describe_steps_to_failure
 from refjs.conform.reports.trace_program import render_trace_program
 from refjs.conform.reports.vector_program import render_vector_program
+from refjs.conform.running.interpreter import step_index_from_location
 from refjs.conform.traces import trace
 from refjs.core.types.profile import Profile
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.reports.contrast import operation_name_of_step
 from refjs.conform.traces.trace import MARK, Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
 

@@ -1,6 +1,6 @@
 """Decides how much a failure matters, based on what the official clients read from a server.
 
-``refjs.conform.imitation`` recognises the differences that no client acts on. This module classifies all others.
+``language.imitation`` recognises the differences that no client acts on. This module classifies all others.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.interpreter import NOTHING_RECEIVED
+from refjs.conform.language.vector import Expect, Pub, Vector
 from refjs.conform.levels import Level, levels_needed_by_vector
 from refjs.conform.reports.contrast import (
     Contrast,
@@ -20,8 +20,8 @@ from refjs.conform.reports.contrast import (
     operation_name_of_step,
 )
 from refjs.conform.reports.harm import Harm, classify_harm
+from refjs.conform.running.interpreter import NOTHING_RECEIVED
 from refjs.conform.traces.trace import Disrupt, Operate, Restart
-from refjs.conform.vector import Expect, Pub, Vector
 
 MEANINGS: Final = {
     Severity.SECURITY: "breaks access control",

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform import vector
 from refjs.conform.deviation import Deviation
-from refjs.conform.interpreter import step_index_from_location
+from refjs.conform.language import vector
 from refjs.conform.reports.contrast import format_truncated
 from refjs.conform.reports.steps import describe_value, step_noun_phrase
 from refjs.conform.reports.vector_steps import as_trace_step
+from refjs.conform.running.interpreter import step_index_from_location
 
 _SHOWN: Final = 120
 _OPERATIONS: Final = {vector.Reload: "a reload", vector.Restart: "a restart", vector.Stop: "a shutdown"}

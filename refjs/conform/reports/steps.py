@@ -8,16 +8,16 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final, assert_never
 
-from refjs.conform import vector
 from refjs.conform.clusters.actions import describe_trace_actions
 from refjs.conform.deviation import Deviation
-from refjs.conform.differences import example_for_pattern
-from refjs.conform.interpreter import step_index_from_location
-from refjs.conform.matching import Json
-from refjs.conform.report import format_count_with_noun
+from refjs.conform.language import vector
+from refjs.conform.language.differences import example_for_pattern
+from refjs.conform.language.matching import Json
 from refjs.conform.reports.contrast import format_truncated, operation_name_of_step
+from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.settings import Setting, non_default_request_fields, settings_used_by_steps
 from refjs.conform.reports.vector_steps import as_trace_step
+from refjs.conform.running.interpreter import step_index_from_location
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.trace import (
     PERCENT,

@@ -9,12 +9,10 @@ from typing import Final
 
 from refjs.conform.clusters.actions import ClusterTrace, describe_action
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.differences import example_for_pattern, try_decode_base64
-from refjs.conform.imitation import Imitation
-from refjs.conform.interpreter import NOTHING_RECEIVED
-from refjs.conform.matching import Json
+from refjs.conform.language.differences import example_for_pattern, try_decode_base64
+from refjs.conform.language.imitation import Imitation
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.server import HUNG
-from refjs.conform.report import format_count_with_noun
 from refjs.conform.reports.contrast import (
     MOMENT,
     Contrast,
@@ -25,8 +23,10 @@ from refjs.conform.reports.contrast import (
     is_read_only,
     operation_name_of_step,
 )
+from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.situation import describe_last_action, relies_on_default_echo
 from refjs.conform.reports.steps import capitalise_first_letter, describe_value, plain, step_noun_phrase
+from refjs.conform.running.interpreter import NOTHING_RECEIVED
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
 

@@ -10,12 +10,12 @@ from rich.console import Console
 from rich.text import Text
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.language.matching import Json
 from refjs.conform.levels import level_of_deviation
-from refjs.conform.matching import Json
-from refjs.conform.report import format_count_with_noun, truncate_rule_text
 from refjs.conform.reports import rules
 from refjs.conform.reports.harm import describe_finding, describe_harm
 from refjs.conform.reports.judgement import Judgement
+from refjs.conform.reports.report import format_count_with_noun, truncate_rule_text
 from refjs.conform.reports.severity import MEANINGS
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure, plain
 from refjs.conform.reports.summary import describe_failure, failed_test_title

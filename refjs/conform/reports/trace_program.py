@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final, final
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.owned.setups import connect_credentials, settings_for_setup
 from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.reports.contrast import MOMENT, Kind, classify_deviation

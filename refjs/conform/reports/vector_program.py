@@ -7,14 +7,14 @@ from base64 import b64decode
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from refjs.conform import vector
 from refjs.conform.deviation import Deviation
-from refjs.conform.differences import required_fields
-from refjs.conform.interpreter import CLOSED, step_index_from_location
-from refjs.conform.matching import ABSENT, Json, is_operator_object
+from refjs.conform.language import vector
+from refjs.conform.language.differences import required_fields
+from refjs.conform.language.matching import ABSENT, Json, is_operator_object
 from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.reports.as_wire import SAMPLE
 from refjs.conform.reports.program import assemble_program, find_wrong_path, format_literal, join_text, make_identifier
+from refjs.conform.running.interpreter import CLOSED, step_index_from_location
 from refjs.core.types.units import SECOND
 from refjs.support.frames import decode_utf8_lossless
 

@@ -7,12 +7,12 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.matching import ABSENT
+from refjs.conform.language.matching import ABSENT
+from refjs.conform.language.vector import Pub, Repeat, Stop, Sub, Vector
+from refjs.conform.language.vector import Request as VectorRequest
+from refjs.conform.language.vector import Restart as VectorRestart
+from refjs.conform.language.vector import Step as VectorStep
 from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
-from refjs.conform.vector import Pub, Repeat, Stop, Sub, Vector
-from refjs.conform.vector import Request as VectorRequest
-from refjs.conform.vector import Restart as VectorRestart
-from refjs.conform.vector import Step as VectorStep
 from refjs.support.frames import encode_utf8_lossless, parse_headers
 
 _PACE: Final = 12

@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections.abc import Container, Iterator, Sequence
 from typing import Final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Observations, json_body_of
 
 _ACK: Final = "$JS.ACK."

@@ -19,8 +19,8 @@ from functools import lru_cache
 from time import strptime
 from typing import Final, NamedTuple
 
-from refjs.conform import imitation
-from refjs.conform.matching import Json
+from refjs.conform.language import imitation
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import MARK
 from refjs.core.types.profile import DEFAULT, Profile

@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observations, normalize_lane
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.player import Player

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import Request, Step
 
 MOMENT: Final = re.compile(r"\{@(\d+)\}")

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import Final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.ack_floors import round_down_ack_floors
 from refjs.conform.traces.compare import Observations, arrival_time_ms, json_body_of
 

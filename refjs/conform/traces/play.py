@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from heapq import heapify, heappop, heappush
 from typing import Final, TypeAlias, final
 
-from refjs.conform.link import Link, TargetError
+from refjs.conform.connections.link import Link, TargetError
 from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
 from refjs.conform.traces.setup import Setup, merge_setups, password_connect_fields
 from refjs.conform.traces.trace import (

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Final, NamedTuple, assert_never, final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.moments import MOMENT, add_restart_delays
 from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import (

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import (
     Mismatch,
     Observations,

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import SERVERS, Disrupt, Operate, Request, Step, Trace, needs_cluster
 
 Fault: TypeAlias = tuple[str, str]

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from refjs.conform.connections.inprocess import EPOCH, BrokerLink
+from refjs.conform.connections.link import TargetError
 from refjs.conform.control_counts import Counts
-from refjs.conform.inprocess import EPOCH, BrokerLink
-from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording

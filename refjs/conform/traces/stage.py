@@ -7,7 +7,7 @@ from dataclasses import field
 from itertools import count
 from typing import Final, Protocol, final
 
-from refjs.conform.link import Link, TargetError
+from refjs.conform.connections.link import Link, TargetError
 from refjs.conform.traces.play import close_player_connections, receive_for_players, send_step
 from refjs.conform.traces.player import Player, Recording
 from refjs.core.lazy_dataclass import dataclass

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.moments import map_timestamps
 from refjs.conform.traces.trace import Ack, Request, Step, Trace
 

@@ -24,7 +24,7 @@ from typing import Annotated, Final, Literal, TypeAlias, final
 
 import msgspec
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.setup import Setup
 from refjs.support.input_files import read_text_file
 

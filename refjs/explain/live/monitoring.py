@@ -13,9 +13,9 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 from urllib.parse import unquote, urlencode, urlsplit
 
-from refjs.conform.access import TargetError
-from refjs.conform.link import describe_connection_error
-from refjs.conform.redaction import redact_url
+from refjs.conform.connections.access import TargetError
+from refjs.conform.connections.link import describe_connection_error
+from refjs.conform.connections.redaction import redact_url
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import printable
 from refjs.explain.live.fields import Fields

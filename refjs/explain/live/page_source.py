@@ -9,7 +9,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Final, final
 
-from refjs.conform.access import TargetError
+from refjs.conform.connections.access import TargetError
 from refjs.control.fields import ControlError, Json
 from refjs.control.operations import OPERATIONS
 from refjs.core.types.time_text import format_time

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple, final
 
-from refjs.conform.access import TargetError
-from refjs.conform.link import Link
+from refjs.conform.connections.access import TargetError
+from refjs.conform.connections.link import Link
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.diagnosis.phrases import backtick, describe_duration, printable

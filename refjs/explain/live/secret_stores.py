@@ -8,8 +8,8 @@ import re
 import subprocess
 from typing import Final
 
-from refjs.conform.access import TargetError
-from refjs.conform.redaction import JWT, SEED
+from refjs.conform.connections.access import TargetError
+from refjs.conform.connections.redaction import JWT, SEED
 from refjs.diagnosis.phrases import backtick, printable
 from refjs.explain.live.fields import Fields
 from refjs.support.input_files import read_input_file

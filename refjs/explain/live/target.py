@@ -12,9 +12,15 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from refjs.conform import json_file
-from refjs.conform.access import Access, TargetError, access_of, parse_seed_or_creds, url_with_login_and_options
-from refjs.conform.redaction import JWT, SEED, redact_url
+from refjs.conform.connections.access import (
+    Access,
+    TargetError,
+    access_of,
+    parse_seed_or_creds,
+    url_with_login_and_options,
+)
+from refjs.conform.connections.redaction import JWT, SEED, redact_url
+from refjs.conform.language import json_file
 from refjs.core.types.units import SECOND, Nanos
 from refjs.diagnosis.phrases import backtick, printable
 from refjs.explain.live import secret_stores
@@ -53,7 +59,7 @@ _FAILOVER: Final = 2 * SECOND
 
 
 class Target(NamedTuple):
-    """A URL with its login and TLS options, as ``refjs.conform.access`` reads it, and the settings for requests."""
+    """A URL with its login and TLS options, as ``refjs conform`` reads it, and the settings for requests."""
 
     url: str
     settings: Settings

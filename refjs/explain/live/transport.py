@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Final, NamedTuple, final
 from urllib.parse import unquote, urlsplit
 
-from refjs.conform.access import Access, Address, TargetError
-from refjs.conform.link import CANNOT_CONNECT, Arrival, Link, describe_connection_error, read_socket
+from refjs.conform.connections.access import Access, Address, TargetError
+from refjs.conform.connections.link import CANNOT_CONNECT, Arrival, Link, describe_connection_error, read_socket
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import UnreachableError

@@ -19,7 +19,7 @@ from queue import Empty, SimpleQueue
 from typing import Final, NoReturn, final
 from urllib.parse import urlencode
 
-from refjs.conform.access import TargetError
+from refjs.conform.connections.access import TargetError
 from refjs.control.fields import ControlError, Json
 from refjs.control.http import HttpApi
 from refjs.control.operations import PAGE_PATH

@@ -19,8 +19,8 @@ from refjs.conform.clusters.views import (
     get_nested_field,
     group_member_names,
 )
-from refjs.conform.differences import FieldDifference, diff_message_parts, exact_pattern
-from refjs.conform.matching import Json
+from refjs.conform.language.differences import FieldDifference, diff_message_parts, exact_pattern
+from refjs.conform.language.matching import Json
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from tests.conform.cluster_comparison.overview import Overview

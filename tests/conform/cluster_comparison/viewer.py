@@ -22,7 +22,7 @@ from refjs.conform.clusters.views import (
     group_member_names,
     is_unavailable,
 )
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.core.types.units import Nanos
 from tests.conform.cluster_comparison.overview import Overview
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import normalized_refjs_replies

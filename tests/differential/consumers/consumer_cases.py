@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.core.types.units import MILLISECOND
 from tests.support.stream_scenario import Scenario
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.core.types.units import MILLISECOND
 from tests.differential.consumers.consumer_cases import Case
 from tests.support.stream_scenario import Scenario

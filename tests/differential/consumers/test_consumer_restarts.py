@@ -13,7 +13,7 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.symptoms import difference_signature
 from refjs.conform.hunting.trace_command import describe_finding
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces import trace
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import Finding

@@ -9,8 +9,8 @@ import pytest
 
 from refjs.conform import corpus
 from refjs.conform.check_server import link_factory
-from refjs.conform.interpreter import Failure, VectorRun
-from refjs.conform.run import derive_unique_name_prefix
+from refjs.conform.running.interpreter import Failure, VectorRun
+from refjs.conform.running.run import derive_unique_name_prefix
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
 from tests.released_server import followed

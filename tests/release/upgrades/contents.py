@@ -8,7 +8,7 @@ from collections.abc import Collection
 from itertools import count
 from typing import Any, Final
 
-from refjs.conform.link import Link
+from refjs.conform.connections.link import Link
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers

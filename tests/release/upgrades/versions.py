@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Protocol
 
-from refjs.conform.link import Arrival, Link
+from refjs.conform.connections.link import Arrival, Link
 from refjs.core.types.units import Nanos
 from tests.release.upgrades import servers
 from tests.release.upgrades.servers import Files

@@ -19,7 +19,7 @@ from refjs.conform.families.consumers.requests import (
     publish,
     pull,
 )
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SIZE: Final = 44

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from refjs.conform.families.labels import label_value
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.core.types.units import MILLISECOND, SECOND
 

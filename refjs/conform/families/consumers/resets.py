@@ -13,7 +13,7 @@ from refjs.conform.families.consumers.requests import (
     publish,
     pull,
 )
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _NEVER: Final = "0001-01-01T00:00:00Z"

@@ -14,9 +14,9 @@ from zlib import crc32
 from msgspec.structs import replace
 
 from refjs.conform import families
-from refjs.conform.endpoint import PUBLISH, api_endpoint_of_subject
 from refjs.conform.families.hunted.steps import add_idle_restart_steps
-from refjs.conform.matching import Json
+from refjs.conform.language.endpoint import PUBLISH, api_endpoint_of_subject
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder, has_message_or_id_expiry, has_pause
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.trace import Request, Step, Trace, has_restarts

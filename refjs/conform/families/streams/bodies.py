@@ -8,7 +8,7 @@ from typing import Final
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_stream_for_title
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 ENDPOINTS: Final[Mapping[str, str]] = {

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from refjs.conform.families.labels import label_value
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.core.types.units import MILLISECOND, SECOND
 

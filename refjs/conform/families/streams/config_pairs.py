@@ -9,7 +9,7 @@ from typing import Final
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.config import FIELDS, publish_read_and_remove
 from refjs.conform.families.streams.shapes import STORAGES
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.core.types.units import SECOND
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from refjs.conform.families.streams.shapes import STORAGES
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 Change: TypeAlias = Callable[[TraceBuilder], object]

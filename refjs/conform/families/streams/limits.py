@@ -9,7 +9,7 @@ from typing import Final
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import MESSAGES, STORAGES
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _DISCARDS: Final = ("old", "new")

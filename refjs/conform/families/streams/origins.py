@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, ms, publish
 from refjs.conform.families.labels import label_value
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.core.types.units import MINUTE
 

@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label_value
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.core.types.units import SECOND
 

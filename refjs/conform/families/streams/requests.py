@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_stream_for_title
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 
 _PATTERNS: Final = ("%.a", "%.b", "%.*", "%.x.*", "%.*.a", "%.>", ">", "%.none", "%.x")

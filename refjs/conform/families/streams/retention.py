@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.streams.shapes import STORAGES
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 Leaving: TypeAlias = Callable[[TraceBuilder, Object], object]

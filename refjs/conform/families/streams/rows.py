@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull
 from refjs.conform.families.streams.shapes import STORAGES
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 Change: TypeAlias = Callable[[TraceBuilder, str], object]

@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import STORAGES
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 PATTERNS: Final = ("%.a", "%.b", "%.*", "%.>", "%.a.b", "%.*.b", "%.a.*", "%.a.>", "%.x.*.b")

@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from typing import Final
 from unittest.mock import patch
 
-from refjs.conform.endpoint import api_endpoint_of_subject
+from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import STREAM
 from refjs.conform.traces.trace import MARK, Request, Trace
 from refjs.core.storage import segment_names

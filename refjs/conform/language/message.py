@@ -7,8 +7,8 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from refjs.conform.limits import is_nested_too_deeply
-from refjs.conform.matching import (
+from refjs.conform.language.limits import is_nested_too_deeply
+from refjs.conform.language.matching import (
     ABSENT,
     Difference,
     Json,
@@ -17,7 +17,7 @@ from refjs.conform.matching import (
     format_for_report,
     substitute_variables,
 )
-from refjs.conform.vector import Message
+from refjs.conform.language.vector import Message
 from refjs.core.wire.client import MsgReceived
 from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.conform.interpreter import Failure
-from refjs.conform.link import TargetError
-from refjs.conform.vector import Connect, Open
+from refjs.conform.connections.link import TargetError
+from refjs.conform.language.vector import Connect, Open
+from refjs.conform.running.interpreter import Failure
 
 _ENOUGH: Final = 3
 """The server is probed after this number of consecutive vectors have failed to connect."""

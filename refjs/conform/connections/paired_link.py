@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from itertools import count
 from typing import Final, final
 
-from refjs.conform.link import Arrival, Link, SocketLink
+from refjs.conform.connections.link import Arrival, Link, SocketLink
 from refjs.core.types.units import SECOND, Nanos
 
 ON_CANDIDATE: Final = "x0"

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from refjs.conform.vector import Open, Send, Vector
+from refjs.conform.language.vector import Open, Send, Vector
 
 AUTH_REQUIRED: Final = "auth_required"
 """The feature of the vectors that test the login itself. Their raw connections get no credentials."""

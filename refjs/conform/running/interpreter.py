@@ -16,12 +16,14 @@ from dataclasses import field, replace
 from itertools import count
 from typing import Final, assert_never, final
 
-from refjs.conform.differences import FieldDifference, diff_received_message, diff_value_against_pattern
-from refjs.conform.imitation import Imitation, classify_error_line
-from refjs.conform.limits import is_nested_too_deeply
-from refjs.conform.link import Link, TargetError
-from refjs.conform.login import AUTH_REQUIRED, add_credentials_to_connect
-from refjs.conform.matching import (
+from refjs.conform.connections.link import Link, TargetError
+from refjs.conform.connections.login import AUTH_REQUIRED, add_credentials_to_connect
+from refjs.conform.connections.redaction import REDACTED, Secrets
+from refjs.conform.connections.session import Session, Subscription
+from refjs.conform.language.differences import FieldDifference, diff_received_message, diff_value_against_pattern
+from refjs.conform.language.imitation import Imitation, classify_error_line
+from refjs.conform.language.limits import is_nested_too_deeply
+from refjs.conform.language.matching import (
     ABSENT,
     Difference,
     PatternError,
@@ -32,10 +34,8 @@ from refjs.conform.matching import (
     substitute_in_text,
     substitute_variables,
 )
-from refjs.conform.message import Received, first_pattern_mismatch, summarize_message
-from refjs.conform.redaction import REDACTED, Secrets
-from refjs.conform.session import Session, Subscription
-from refjs.conform.vector import (
+from refjs.conform.language.message import Received, first_pattern_mismatch, summarize_message
+from refjs.conform.language.vector import (
     Close,
     Closed,
     Connect,

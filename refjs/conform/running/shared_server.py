@@ -9,11 +9,11 @@ from functools import partial
 from itertools import product
 from typing import Final
 
-from refjs.conform.leftovers import MOST_PAGES, delete_leftover_streams, send_requests
-from refjs.conform.link import SocketLink, TargetError, cut_off_all_links
-from refjs.conform.paired_link import list_name_prefix_starts
-from refjs.conform.run import probe_version_and_features, take_issued_tokens
-from refjs.conform.vector import Message, Request
+from refjs.conform.connections.link import SocketLink, TargetError, cut_off_all_links
+from refjs.conform.connections.paired_link import list_name_prefix_starts
+from refjs.conform.language.vector import Message, Request
+from refjs.conform.running.leftovers import MOST_PAGES, delete_leftover_streams, send_requests
+from refjs.conform.running.run import probe_version_and_features, take_issued_tokens
 from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.units import SECOND
 from refjs.support.frames import encode_utf8_lossless

@@ -6,9 +6,9 @@ import base64
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
-from refjs.conform import imitation
-from refjs.conform.imitation import Imitation
-from refjs.conform.matching import (
+from refjs.conform.language import imitation
+from refjs.conform.language.imitation import Imitation
+from refjs.conform.language.matching import (
     ABSENT,
     Absent,
     Json,
@@ -19,8 +19,8 @@ from refjs.conform.matching import (
     pair_patterns_to_values,
     substitute_variables,
 )
-from refjs.conform.message import FACETS, Received, extract_message_part
-from refjs.conform.vector import Message
+from refjs.conform.language.message import FACETS, Received, extract_message_part
+from refjs.conform.language.vector import Message
 from refjs.support.frames import decode_utf8_lossless
 
 Object: TypeAlias = Mapping[str, Json]

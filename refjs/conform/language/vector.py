@@ -22,15 +22,15 @@ from typing import Any, Final, NamedTuple, TypeAlias, final
 import jsonschema
 from jsonschema.exceptions import ValidationError, best_match
 
-from refjs.conform import json_file, limits
-from refjs.conform.json_file import JsonFileError
-from refjs.conform.matching import ABSENT, Json, PatternError, format_for_report, validate_pattern_syntax
+from refjs.conform.language import json_file, limits
+from refjs.conform.language.json_file import JsonFileError
+from refjs.conform.language.matching import ABSENT, Json, PatternError, format_for_report, validate_pattern_syntax
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import HOUR, Nanos
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.frames import encode_utf8_lossless
 
-SCHEMA_PATH: Final = Path(__file__).parent / "vector.schema.json"
+SCHEMA_PATH: Final = Path(__file__).parents[1] / "vector.schema.json"
 SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text(encoding="utf-8"))
 _SHOWN: Final = 200
 _INTEGERS: Final = jsonschema.Draft202012Validator.TYPE_CHECKER.redefine("integer", lambda _, value: type(value) is int)

@@ -14,12 +14,21 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform import corpus
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, Entry, Profile
-from refjs.conform.interpreter import CLOSED
+from refjs.conform.language.vector import Expect, Pub, Recv, Request, Vector
 from refjs.conform.levels import BASICS, Level, highest_level, level_of_vector, levels_needed_by_vector
 from refjs.conform.owned.server_pool import NO_SETTING, ServerPool
-from refjs.conform.run import BLOCKED, NO_LEVEL, LinkFactory, Outcome, Report, Verdict, probe_version_and_features, run
-from refjs.conform.selection import SUBSCRIPTIONS, Selection
-from refjs.conform.vector import Expect, Pub, Recv, Request, Vector
+from refjs.conform.running.interpreter import CLOSED
+from refjs.conform.running.run import (
+    BLOCKED,
+    NO_LEVEL,
+    LinkFactory,
+    Outcome,
+    Report,
+    Verdict,
+    probe_version_and_features,
+    run,
+)
+from refjs.conform.running.selection import SUBSCRIPTIONS, Selection
 from refjs.core.lazy_dataclass import dataclass
 from refjs.support.internal_error import InternalError
 

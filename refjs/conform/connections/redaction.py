@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Final, final
 from urllib.parse import unquote, unquote_plus
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 from refjs.support.input_files import read_input_file
 
 REDACTED: Final = "[REDACTED]"

@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 import msgspec
 
 from refjs.conform.generator.draft import Option
+from refjs.conform.language.matching import Json
+from refjs.conform.language.vector import Pub, Send, Sub, Vector
+from refjs.conform.language.vector import Request as VectorRequest
 from refjs.conform.levels import Level, highest_level, levels_needed_by_trace, needs_global_subjects
-from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
-from refjs.conform.vector import Pub, Send, Sub, Vector
-from refjs.conform.vector import Request as VectorRequest
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.support.frames import encode_utf8_lossless
 

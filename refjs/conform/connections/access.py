@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 
-from refjs.conform.redaction import JWT, SEED, read_key_file, redact_url, split_urls
+from refjs.conform.connections.redaction import JWT, SEED, read_key_file, redact_url, split_urls
 from refjs.core.account.claims import nkey
 from refjs.support.input_files import check_input_file
 

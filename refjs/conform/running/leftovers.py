@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from refjs.conform.interpreter import TIMEOUT, VectorRun
-from refjs.conform.link import Link, TargetError
-from refjs.conform.vector import Connect, Message, Request, Vector
+from refjs.conform.connections.link import Link, TargetError
+from refjs.conform.language.vector import Connect, Message, Request, Vector
+from refjs.conform.running.interpreter import TIMEOUT, VectorRun
 from refjs.core.types.units import Nanos
 
 _API: Final = "$JS.API.STREAM."

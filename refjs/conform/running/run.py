@@ -12,18 +12,18 @@ from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias, final
 
-from refjs.conform.concurrency import map_groups_concurrently
+from refjs.conform.connections.link import Link, TargetError
+from refjs.conform.connections.login import AUTH_REQUIRED, omits_connect
 from refjs.conform.corpus import Entry, Profile, profile_from_info, reason_to_skip
-from refjs.conform.interpreter import CLOSED, Failure, VectorRun
-from refjs.conform.leftovers import delete_leftover_streams
+from refjs.conform.language.matching import PatternError, Scope, substitute_in_text
+from refjs.conform.language.vector import Need, Request, Vector, VectorError
 from refjs.conform.levels import configures_authentication, needs_global_subjects
-from refjs.conform.link import Link, TargetError
-from refjs.conform.liveness import Liveness, is_first_connect_failure
-from refjs.conform.login import AUTH_REQUIRED, omits_connect
-from refjs.conform.matching import PatternError, Scope, substitute_in_text
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.timeouts import TimeoutTracker, truncate_before_failure
-from refjs.conform.vector import Need, Request, Vector, VectorError
+from refjs.conform.running.concurrency import map_groups_concurrently
+from refjs.conform.running.interpreter import CLOSED, Failure, VectorRun
+from refjs.conform.running.leftovers import delete_leftover_streams
+from refjs.conform.running.liveness import Liveness, is_first_connect_failure
+from refjs.conform.running.timeouts import TimeoutTracker, truncate_before_failure
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import Nanos
 from refjs.support.internal_error import InternalError, catch_and_record_errors

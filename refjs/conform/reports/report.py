@@ -9,11 +9,12 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refjs.conform.connections.link import NOT_CHECKED
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, STANDALONE
+from refjs.conform.language.vector import Need
 from refjs.conform.levels import level_of_vector
-from refjs.conform.link import NOT_CHECKED
 from refjs.conform.owned.server_pool import NO_SETTING
-from refjs.conform.run import (
+from refjs.conform.running.run import (
     BLOCKED,
     BROKEN,
     IMITATION,
@@ -27,7 +28,6 @@ from refjs.conform.run import (
     Verdict,
 )
 from refjs.conform.scorecard import Scorecard
-from refjs.conform.vector import Need
 from refjs.support.terminal import escape_control_chars
 
 _RULE_SHOWN: Final = 240

@@ -7,8 +7,8 @@ import math
 from pathlib import Path
 from typing import Any, Final
 
-from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
-from refjs.conform.matching import Json, format_for_report
+from refjs.conform.language.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
+from refjs.conform.language.matching import Json, format_for_report
 from refjs.support.input_files import FileTooLargeError, read_text_file
 
 _MAX_DIGITS: Final = 400

@@ -11,7 +11,7 @@ import re
 from enum import StrEnum, unique
 from typing import Final
 
-from refjs.conform.matching import Json
+from refjs.conform.language.matching import Json
 
 _READ_FIELDS: Final = frozenset(
     """

@@ -17,8 +17,8 @@ from collections.abc import Mapping
 from itertools import cycle
 from typing import Final, NamedTuple, Protocol, final
 
-from refjs.conform.access import Address, TargetError, access_of, parse_url
-from refjs.conform.vector import Need, Operation, Vector
+from refjs.conform.connections.access import Address, TargetError, access_of, parse_url
+from refjs.conform.language.vector import Need, Operation, Vector
 from refjs.core.types.units import SECOND, Nanos
 
 __all__ = ["CANNOT_CONNECT", "NOT_CHECKED", "Arrival", "Link", "SocketLink", "TargetError", "parse_url"]

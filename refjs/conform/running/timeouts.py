@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.conform.endpoint import PUBLISH, api_endpoint_of_subject
-from refjs.conform.interpreter import NOTHING_RECEIVED, TIMEOUT, Failure, step_index_from_location
-from refjs.conform.vector import Repeat, Request, Step, Vector
+from refjs.conform.language.endpoint import PUBLISH, api_endpoint_of_subject
+from refjs.conform.language.vector import Repeat, Request, Step, Vector
+from refjs.conform.running.interpreter import NOTHING_RECEIVED, TIMEOUT, Failure, step_index_from_location
 from refjs.core.types.units import SECOND, Nanos
 
 _ENOUGH: Final = 3

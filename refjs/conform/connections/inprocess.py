@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.conform.link import Arrival, Link, TargetError
-from refjs.conform.vector import Need, Operation, Stop
+from refjs.conform.connections.link import Arrival, Link, TargetError
+from refjs.conform.language.vector import Need, Operation, Stop
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.events import Effect, Event
 from refjs.core.engine.options import BrokerOptions

@@ -1,0 +1,1 @@
+"""Runs vectors on a server, after finding out which of them apply to it."""
