@@ -536,8 +536,8 @@ class MessageIndex:
             return self._read_page(page)
         except Unreadable as error:
             raise UnreadableMessage(str(error), self._body_store, number * ROWS) from error
-        except LostBodyError as error:
-            raise DamagedPage(f"an index page is lost: {error}", self._body_store, number * ROWS) from error
+        except LostBodyError as damage:
+            raise DamagedPage(f"an index page is lost: {damage}", self._body_store, number * ROWS) from damage
 
     def _read_page(self, page: _Page) -> bytes:
         failure = ""
