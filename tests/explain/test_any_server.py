@@ -316,8 +316,8 @@ def test_names_in_a_command_are_quoted_for_the_shell() -> None:
 
 def test_ranked_causes_and_offered_symptoms_exist() -> None:
     """A misspelt cause would never be reported."""
-    root = Path(refjs.diagnosis.__file__).parents[2]
-    files = [path for name in ("explain", "control") for path in (root / name).rglob("*.py") if path.stem != "causes"]
+    root, packages = Path(refjs.diagnosis.__file__).parents[1], ("diagnosis", "explain", "control")
+    files = [path for name in packages for path in (root / name).rglob("*.py") if path.stem != "causes"]
     code = "".join(path.read_text("utf-8") for path in files)
     causes = {*SEVERITIES, *(cause for ranks in RANKS.values() for cause in ranks)}
 

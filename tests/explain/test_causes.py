@@ -336,11 +336,12 @@ def test_recording_and_explaining_do_not_change_server_output() -> None:
 
 def test_every_cited_rule_exists() -> None:
     """Each rule ID in an explanation is a rule of the catalogue."""
-    package = Path(refjs.explain.__file__).parent
+    root = Path(refjs.explain.__file__).parents[1]
     catalogue = "".join(page.read_text("utf-8") for page in (Path(__file__).parents[2] / "docs/spec").glob("*.md"))
     cited = {
         rule
-        for path in package.rglob("*.py")
+        for package in ("diagnosis", "explain")
+        for path in (root / package).rglob("*.py")
         for rule in re.findall(r"\b[A-Z]{3}-[A-Z]+-\d{3}", path.read_text("utf-8"))
     }
 
