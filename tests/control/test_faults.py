@@ -12,7 +12,7 @@ from refjs.control import AsyncControl, Control, ControlError
 from refjs.control.operations import ACTIONS, OPERATIONS
 from refjs.control.rules import Action
 from refjs.control.traffic import classify_inbound
-from tests.control.helpers import Shop, coroutine
+from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.manual import sections
 from tests.support.waiting import until_async
 
@@ -287,6 +287,24 @@ async def test_a_cluster_survives_the_loss_of_its_leader(refjs_async: AsyncContr
     await refjs_async.advance("10s")
     await refjs_async.hand_over("ORDERS", to="n2")
     assert (await shop.count(), await leader(shop)) == (2, "n2")
+
+
+@cluster
+@coroutine
+async def test_waiting_pull_moves_to_the_next_leader_after_a_kill(refjs_async: AsyncControl) -> None:
+    """The cluster's time lags behind the test clock, which must not make the request wait too long for a leader."""
+    shop = await Shop.open(refjs_async)
+    await refjs_async.hand_over("ORDERS", to="n2")
+    await shop.js.add_consumer("ORDERS", durable_name="billing")
+    inbox = await shop.nc.subscribe("pulled")
+    await shop.nc.publish("$JS.API.CONSUMER.MSG.NEXT.ORDERS.billing", b"1", reply="pulled")
+    await refjs_async.advance("1s")
+
+    await refjs_async.call("kill", stream="ORDERS")
+    await refjs_async.advance("10s")
+    await shop.order()
+
+    assert (await inbox.next_msg(timeout=PATIENCE)).data == b"order"
 
 
 @pytest.mark.parametrize(

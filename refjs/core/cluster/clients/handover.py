@@ -84,7 +84,7 @@ class Handovers:
         self._advertise = advertise
         self._is_querying = is_querying
         self.input = PausedInput(broker)
-        self.pulls = PullRecovery(broker, roster)
+        self.pulls = PullRecovery(broker, logs, roster)
         self.is_active = False
         """Whether input must pass through ``input``, and ``advance`` must be called after each event."""
         self._departures: dict[str, _Departure] = {}

@@ -17,6 +17,7 @@ from typing import Final, final
 from refjs.core.account.account import Account
 from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.broker.broker import Broker
+from refjs.core.cluster.groups.logs import ClusterLogs
 from refjs.core.cluster.routes.roster import Roster
 from refjs.core.consumer.request_queue import PullRequest
 from refjs.core.engine.jobs import walk_values
@@ -97,8 +98,10 @@ class _Orphan:
 class PullRecovery:
     """The pull requests that this server may have to repeat."""
 
-    def __init__(self, broker: Broker, roster: Roster) -> None:
+    def __init__(self, broker: Broker, logs: ClusterLogs, roster: Roster) -> None:
         self._broker = broker
+        self._logs = logs
+        """Has the cluster's time, which lags behind the broker's in a test server (docs/decisions/0032)."""
         self._roster = roster
         self.inboxes: dict[Subject, _Inbox] = {}
         self._by_stream: dict[tuple[str, bytes], dict[Subject, _Inbox]] = {}
@@ -157,7 +160,7 @@ class PullRecovery:
         """Stop following the requests that have been abandoned, or that expired long ago."""
         for inbox in walk_values(self.inboxes):
             requests = inbox.requests
-            while requests and 0 < requests[0][0].expires < self._broker.engine.now - _STATUS_WAIT:
+            while requests and 0 < requests[0][0].expires < self._logs.now - _STATUS_WAIT:
                 requests.popleft()
             if not requests or not _is_inbox_routed_via_here(inbox.account, inbox.reply):
                 self._forget_inbox(inbox)
@@ -195,12 +198,12 @@ class PullRecovery:
 
     def resend_orphaned_pulls(self, is_paused: Callable[[str, Subject], bool]) -> Steps[None]:
         """Repeat the queued requests that have a leader, and end those that have waited too long."""
-        now = self._broker.engine.now
+        now = self._logs.now
         self.retry_at = now + max(MILLISECOND, (now - self._orphaned_at) // 4)
         for _ in range(len(self.orphans)):
             if not self.orphans:
                 return
-            orphan, now = self.orphans.popleft(), self._broker.engine.now
+            orphan, now = self.orphans.popleft(), self._logs.now
             account, reply = orphan.account, orphan.request.reply
             leaders = _servers_serving_pulls(account, orphan.subject)
             if is_paused(account.name, orphan.subject):
