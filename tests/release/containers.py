@@ -126,11 +126,12 @@ class Container(ServerProcess):
             self.send_signal(number)
         return self.wait()
 
-    def run_script(self, script: str, text: bytes = b"") -> str:
+    def run_script(self, script: str, text: bytes = b"", *, may_be_killed: bool = False) -> str:
         """Run a shell script in the container, as ``docker exec`` does, and return its output."""
         enter = ["nsenter", "--target", str(self._find_first_process()), "--mount", "--net", "--pid", "--root", "--wd"]
         done = subprocess.run(
             [*enter, "sh", "-c", script], input=text, env=self.environment(), capture_output=True, check=False
         )
-        assert done.returncode == 0, (done.stdout + done.stderr).decode() + self.log
+        is_killed = done.returncode in (-signal.SIGKILL, 128 + signal.SIGKILL)
+        assert done.returncode == 0 or (may_be_killed and is_killed), f"{done}\n{self.log}"
         return done.stdout.decode()

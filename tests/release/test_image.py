@@ -128,6 +128,7 @@ def test_pod_of_the_helm_chart_stores_data_reloads_and_shuts_down(image: Image, 
             assert publish(pod) == sequence
             pod.run_script("kill -HUP $(cat /var/run/nats/nats.pid)")  # As the chart's reloader does.
             assert pod.wait_for_log("Reloaded server configuration")
-            pod.run_script("nats-server -sl=ldm=/var/run/nats/nats.pid")  # The chart's preStop hook.
+            # The chart's preStop hook. A server without clients can end the container, and kill the hook, at once.
+            pod.run_script("nats-server -sl=ldm=/var/run/nats/nats.pid", may_be_killed=True)
             assert pod.wait() == 0
             assert "Entering lame duck mode" in pod.log
