@@ -369,6 +369,8 @@ def test_counter_that_lost_its_total_refuses_increments_until_the_loss_is_accept
         _answers(server, (b"$JS.API.CONSUMER.MSG.NEXT.S.C", {"batch": 2, "no_wait": True}))
     for batch in ({}, {}, {"Batch_Id": "b", "Batch_Sequence": "1", "Batch_Commit": "1"}):
         assert "delete message 2 to continue" in str(_publish(server, b"s.a", b"", Incr="4", **batch).get("error"))
+        if loss.startswith("read"):  # A loss that the start finds is listed only until the next restart.
+            assert request(server, b"$JS.API.STREAM.INFO.S")["state"]["lost"]["msgs"] == [2]
         server.restart()
 
     assert request(server, b"$JS.API.STREAM.%b.S" % remedy, body)["success"]
