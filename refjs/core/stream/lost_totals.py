@@ -1,7 +1,7 @@
 """The lost messages that may have held the latest total of a counter (STR-CTR-006).
 
-Such a counter refuses increments, because it would continue from an older total. The user accepts the loss with a
-deletion or a purge that would have removed the lost message.
+Such a counter refuses increments, reads and backups, because each of them would use an older total. The user accepts
+the loss with a deletion or a purge that would have removed the lost message.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final, final
 from refjs.core.errors.table import MESSAGE_COUNTER_BROKEN, ApiError
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.stream.entries import Purge
-from refjs.core.subject.grammar import ANY_REST, matches
+from refjs.core.subject.grammar import ANY_REST, has_wildcards, matches
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Seq, Subject
 
@@ -20,7 +20,7 @@ UNKNOWN_SUBJECT: Final = b""
 
 
 def describe_lost_total(seq: Seq, subject: Subject) -> ApiError:
-    """Return the error for an increment that depends on the lost message ``seq``, which had ``subject``."""
+    """Return the error for a request that depends on the lost message ``seq``, which had ``subject``."""
     lost = "its latest total is lost" if subject else "the latest totals of this stream may be lost"
     text = f"{MESSAGE_COUNTER_BROKEN.text}: {lost}; delete message {seq} to continue from the remaining totals"
     return MESSAGE_COUNTER_BROKEN._replace(text=text)
@@ -40,10 +40,21 @@ class LostTotals:
 
     def check_total(self, subject: Subject, last: StoredMessage | None) -> ApiError | None:
         """Return an error unless ``last``, the last message on ``subject``, is readable and later than every loss."""
-        for each in (subject, UNKNOWN_SUBJECT) if self.seqs else ():
-            if self.seqs.get(each, 0) > (0 if last is None else last.seq):
-                return describe_lost_total(self.seqs[each], each)
-        return None if last is None or last.find_loss() is None else describe_lost_total(last.seq, subject)
+        error = self.check_latest(subject, 0 if last is None else last.seq)
+        if error is None and last is not None and last.find_loss() is not None:
+            return describe_lost_total(last.seq, subject)
+        return error
+
+    def check_latest(self, pattern: Subject, found: Seq = 0, up_to: Seq | None = None) -> ApiError | None:
+        """Return an error if a lost total on ``pattern`` is later than ``found``, and not later than ``up_to``."""
+        if not self.seqs:
+            return None
+        subjects = [each for each in self.seqs if matches(pattern, each)] if has_wildcards(pattern) else [pattern]
+        for subject in [*subjects, UNKNOWN_SUBJECT]:
+            seq = self.seqs.get(subject, 0)
+            if seq > found and (up_to is None or seq <= up_to):
+                return describe_lost_total(seq, subject)
+        return None
 
     def accept_deleted(self, seq: Seq) -> bool:
         """Forget the loss of the message ``seq``, and return whether there was one."""

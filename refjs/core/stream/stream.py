@@ -569,8 +569,9 @@ class Stream:
         del self.lost[:-LOST_MAX]
 
     def _format_losses(self) -> str:
-        if self.lost:
-            return f'"msgs":[{",".join(map(str, self.lost))}],"bytes":{self.lost_bytes}'
+        lost = sorted({*self.lost, *self.lost_totals.seqs.values()}) if self.lost_totals.seqs else self.lost
+        if lost:
+            return f'"msgs":[{",".join(map(str, lost[-LOST_MAX:]))}],"bytes":{self.lost_bytes}'
         return '"msgs":null,"bytes":0' if self.has_lost_store else ""
 
     def _remove_seq_range(self, entry: TrimRange) -> Removed:

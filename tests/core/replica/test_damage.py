@@ -347,11 +347,11 @@ def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_
 def test_counter_that_lost_its_total_refuses_increments_until_the_loss_is_accepted(
     loss: str, remedy: bytes, body: dict[str, object], total: str
 ) -> None:
-    """Neither a refused increment, a batch nor a restart lets the counter continue from an older total."""
+    """No increment, batch, get, backup or restart lets the counter continue from an older total."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     config = {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True, "allow_atomic": True, "deny_delete": True}
-    request(server, b"$JS.API.STREAM.CREATE.S", config)
+    request(server, b"$JS.API.STREAM.CREATE.S", config | {"allow_direct": True})
     _publish(server, b"s.a", b"", Incr="1")
     _write_state(server)
     _publish(server, b"s.a", b"", Incr="2", Note="SECOND")
@@ -369,13 +369,43 @@ def test_counter_that_lost_its_total_refuses_increments_until_the_loss_is_accept
         _answers(server, (b"$JS.API.CONSUMER.MSG.NEXT.S.C", {"batch": 2, "no_wait": True}))
     for batch in ({}, {}, {"Batch_Id": "b", "Batch_Sequence": "1", "Batch_Commit": "1"}):
         assert "delete message 2 to continue" in str(_publish(server, b"s.a", b"", Incr="4", **batch).get("error"))
-        if loss.startswith("read"):  # A loss that the start finds is listed only until the next restart.
-            assert request(server, b"$JS.API.STREAM.INFO.S")["state"]["lost"]["msgs"] == [2]
+        assert 2 in request(server, b"$JS.API.STREAM.INFO.S")["state"]["lost"]["msgs"]
+        for subject in ("s.a", "s.*", ">"):
+            assert "error" in request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": subject})
+            for asked in ({"last_by_subj": subject}, {"multi_last": [subject]}):
+                assert b"NATS/1.0 500 Message Lost" in _answers(server, (b"$JS.API.DIRECT.GET.S", asked))
+        assert b'"val":"1"' in _answers(server, (b"$JS.API.DIRECT.GET.S", {"multi_last": ["s.*"], "up_to_seq": 1}))
+        assert "delete message 2" in str(request(server, b"$JS.API.STREAM.SNAPSHOT.S", {"deliver_subject": "d"}))
         server.restart()
 
     assert request(server, b"$JS.API.STREAM.%b.S" % remedy, body)["success"]
     server.restart()
     assert _publish(server, b"s.a", b"", Incr="4")["val"] == total
+    assert "message" in request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": "s.a"})
+    assert "error" not in request(server, b"$JS.API.STREAM.SNAPSHOT.S", {"deliver_subject": "d"})
+
+
+@pytest.mark.req("STR-CTR-006")
+def test_multi_last_that_finds_a_counter_total_damaged_fails() -> None:
+    """A result without the subject would show the counter as zero."""
+    server, disk = _with_counter()
+    _lose(server, disk, b"SECOND")
+
+    assert b"NATS/1.0 500 Message Lost" in _answers(server, (b"$JS.API.DIRECT.GET.S", {"multi_last": ["s.*"]}))
+
+
+@pytest.mark.req("STR-CTR-006")
+def test_backup_that_finds_a_counter_total_damaged_fails() -> None:
+    """A restored counter would continue from the older total."""
+    server, disk = _with_counter()
+    _lose(server, disk, b"SECOND")
+    client = server.connect()
+    client.send(b'CONNECT {"verbose":false,"headers":true}\r\nSUB d 1\r\n')
+    client.send(wire.pub(b"$JS.API.STREAM.SNAPSHOT.S", b'{"deliver_subject":"d"}', b"i"))
+    server.advance(SECOND)
+
+    (end,) = [event for event in ClientParser().feed(client.receive()) if isinstance(event, MsgReceived)]
+    assert end.headers.startswith(b"NATS/1.0 500 message counter is broken")
 
 
 @pytest.mark.req("STR-CTR-006")
@@ -386,6 +416,8 @@ def test_lost_total_blocks_only_its_own_counter_until_its_subject_is_purged() ->
     for purge in ({"filter": "s.b"}, {"filter": "s.a", "keep": 1}, {"filter": "s.a", "seq": 2}, {"filter": "s.*"}):
         assert "error" in _publish(server, b"s.a", b"", Incr="4")
         assert "val" in _publish(server, b"s.b", b"", Incr="1")
+        for subject in ("s.b", "s.*"):
+            assert "message" in request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": subject})
         request(server, b"$JS.API.STREAM.PURGE.S", purge)
 
     assert _publish(server, b"s.a", b"", Incr="4")["val"] == "4"
@@ -395,7 +427,8 @@ def _with_counter() -> tuple[VirtualServer, MemoryDisk]:
     """Return a server with the totals 1 and 3 on ``s.a``, which precede its newest checkpoint."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
-    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True})
+    config = {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True, "allow_direct": True}
+    request(server, b"$JS.API.STREAM.CREATE.S", config)
     _publish(server, b"s.a", b"", Incr="1")
     _publish(server, b"s.a", b"", Incr="2", Note="SECOND")
     _write_state(server)

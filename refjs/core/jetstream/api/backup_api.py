@@ -20,7 +20,7 @@ from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.replica.metadata_entries import AssignStream, Upload
 from refjs.core.stream import config as rules
 from refjs.core.stream.origin_rules import check_filters
-from refjs.core.subject.grammar import is_server_handled_subject, is_valid_config_subject, is_valid_literal
+from refjs.core.subject.grammar import ANY_REST, is_server_handled_subject, is_valid_config_subject, is_valid_literal
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.plain import encode_config
 
@@ -53,6 +53,9 @@ class BackupApi:
             return
         if host.replica.stream.config.storage is StorageKind.MEMORY and not self._engine.profile.backs_up_memory:
             request.reply_with_error(table.STREAM_SNAPSHOT.filled("no impl"))
+            return
+        if (lost := host.replica.stream.lost_totals.check_latest(ANY_REST)) is not None:
+            request.reply_with_error(table.STREAM_SNAPSHOT.filled(lost.text))
             return
         client = self._engine.audit.requester_json(request.account)
         info = host.info()

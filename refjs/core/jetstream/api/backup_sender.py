@@ -115,6 +115,9 @@ class BackupSender(Worker):
         left = self._per_turn
         while self._slots and left > 0:
             self._read_backup_into_buffer()
+            if (lost := self._content.check_totals()) is not None:
+                self._end_with_status(f"500 {lost.text}")
+                return
             if self._read_all and len(self._buffer) < self._chunk:
                 self._send_final_chunk_and_close()
                 return

@@ -365,7 +365,10 @@ class StreamApi:
             self._engine.hooks.await_message(error)
             request.reply_with_error(table.STREAM_STORE_FAILED.filled("the disk cannot read the message"))
             return
-        if message is None:
+        found = 0 if message is None else message.seq
+        if last_of and (outdated := host.replica.stream.lost_totals.check_latest(last_of, found)) is not None:
+            request.reply_with_error(outdated)
+        elif message is None:
             request.reply_with_error(table.NO_MESSAGE_FOUND)
         elif loss is not None:
             request.reply_with_error(table.STREAM_STORE_FAILED.filled(f"message {loss.seq} is lost"))

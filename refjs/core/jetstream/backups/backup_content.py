@@ -27,8 +27,10 @@ from refjs.core.storage.archive import ArchiveReader, ArchiveRecord
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.codec import CorruptData, Writer
 from refjs.core.storage.s2 import S2Reader
+from refjs.core.stream.lost_totals import describe_lost_total
 from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED
 from refjs.core.stream.store import MessageStore
+from refjs.core.subject.grammar import ANY_REST
 from refjs.core.types.config import NOT_IN_NAME, StreamConfig
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.profile import Profile
@@ -53,6 +55,7 @@ class BackupWriter:
     """Generates the bytes of one backup, given the current ``state`` of the stream."""
 
     def __init__(self, replica: Replica, state: StreamState, now: Nanos, *, consumers: bool) -> None:
+        self._stream = replica.stream
         self._store = replica.stream.store
         self._next: Seq = state.first_seq
         self._last: Seq = state.last_seq
@@ -72,6 +75,7 @@ class BackupWriter:
         """
         self.losses: list[LostMessage] = []
         """The messages that were omitted from the backup because they could not be read from disk."""
+        self._lost_total: ApiError | None = None
         self.read_error: UnreadableMessage | None = None
         """The failed read at which the last piece ended early. The next piece continues at the same message."""
 
@@ -105,12 +109,18 @@ class BackupWriter:
             self._next = message.seq + 1
             if loss is not None:
                 self.losses.append(loss)
+                if self._stream.is_latest_total(message):
+                    self._lost_total = describe_lost_total(message.seq, message.subject)
                 continue
             pieces.append(
                 archive.encode_record(message.subject, message.ts, message.seq, message.header_size, message.body)
             )
             size += len(pieces[-1])
         return self._encode_s2_blocks(b"".join(pieces))
+
+    def check_totals(self) -> ApiError | None:
+        """Return an error if a counter would continue from an older total after a restore (STR-CTR-006)."""
+        return self._lost_total or self._stream.lost_totals.check_latest(ANY_REST)
 
     def _encode_s2_blocks(self, data: bytes) -> bytes:
         mark = b"" if self._marked else s2.MARK

@@ -23,6 +23,7 @@ from refjs.core.wire import headers
 _TOKENS: Final = 5
 _SUBJECTS_MAX: Final = 1024
 _BYTES_MAX: Final = 64 << 20
+_LOST: Final = b"500 Message Lost"
 
 
 _READERS: Final = b"_sys_"
@@ -108,14 +109,21 @@ class DirectGet:
             self._report_read_error(reply, error)
 
     def _answer_with(self, reply: Subject, request: DirectGetRequest, message: StoredMessage | None) -> None:
-        if message is None:
+        if request.last_by_subj and self._misses_lost_total(request.last_by_subj, message):
+            self._send_status(reply, _LOST, [])
+        elif message is None:
             self._send_status(reply, b"404 Message Not Found", [])
         elif self._gate.end and self._gate.may_remove(message.seq):
             self._defer_request(reply, request)
         elif self._report_if_message_lost(message):
-            self._send_status(reply, b"500 Message Lost", [])
+            self._send_status(reply, _LOST, [])
         else:
             self._send_message(reply, message, request, [])
+
+    def _misses_lost_total(self, pattern: str, found: StoredMessage | None, up_to: Seq | None = None) -> bool:
+        """Return whether a counter has lost a total that would be returned instead of ``found`` (STR-CTR-006)."""
+        losses, seq = self._stream.lost_totals, 0 if found is None else found.seq
+        return bool(losses.seqs) and losses.check_latest(_encode_subject(pattern), seq, up_to) is not None
 
     def _defer_request(self, reply: Subject, request: DirectGetRequest) -> None:
         self._gate.defer_read(partial(self._retry_request, reply, request, self._gate.abandoned))
@@ -186,7 +194,9 @@ class DirectGet:
         found = yield from self._find_last_message_per_subject(
             [_encode_subject(pattern) for pattern in request.multi_last], limit
         )
-        if not found:
+        if any(self._misses_lost_total(pattern, None, limit) for pattern in request.multi_last):
+            self._send_status(reply, _LOST, [])
+        elif not found:
             self._send_status(reply, b"404 No Results", [])
         elif len(found) > _SUBJECTS_MAX:
             self._send_status(reply, b"413 Too Many Results", [])
@@ -195,8 +205,13 @@ class DirectGet:
             request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
             batch = _Batch(request, len(seqs))
             for seq in seqs:
-                if batch.has_room():
-                    yield self._send_in_batch(reply, batch, store.get_existing_message(seq))
+                if not batch.has_room():
+                    break
+                message = store.get_existing_message(seq)
+                if self._stream.is_latest_total(message) and self._report_if_message_lost(message):
+                    self._send_status(reply, _LOST, [])
+                    return
+                yield self._send_in_batch(reply, batch, message)
             up_to = [(b"Nats-UpTo-Sequence", b"%d" % limit)]
             self._send_status(reply, b"204 EOB", _pending_and_last_seq_headers(batch.pending, batch.last) + up_to)
 
