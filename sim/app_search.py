@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from refjs.core.types.guarantee import Guarantee
+from refjs.observation.timeline import LOCATION
 from sim.app.entry_point import NotSimulatedError
 from sim.app.host import START_MS
-from sim.app.timeline import LOCATION
 from sim.checkers.verdict import Kind
 from sim.histories.records import AppRan
 from sim.plans.plan import Plan

@@ -55,10 +55,10 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 def _find_first_failure(item: pytest.Function, main: Any, seeds: range, profile: str | None, without: Any) -> str:  # noqa: ANN401
     """Return the description of the first failure, or an empty string."""
     try:
+        from refjs.support.bad_input import BadInputError  # noqa: PLC0415
         from refjs.testing.used_guarantees import USED_GUARANTEES  # noqa: PLC0415
         from sim.app.timeline import timeline  # noqa: PLC0415 - imported on first use
         from sim.app_search import Observations, first_failure  # noqa: PLC0415
-        from sim.bad_input import BadInputError  # noqa: PLC0415
         from sim.scenarios.application import build_application_scenario, parse_setup  # noqa: PLC0415
     except ModuleNotFoundError as error:
         from refjs.support.lazy_names import missing_extra_message  # noqa: PLC0415

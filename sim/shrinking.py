@@ -20,7 +20,7 @@ from typing import Final, TypeAlias, final
 import msgspec
 from msgspec.structs import replace
 
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush
 from sim.histories.records import Invoked, VectorPlayed

@@ -12,12 +12,12 @@ from typing import Final, TypeGuard, get_args
 import msgspec
 from msgspec import inspect
 
+from refjs.support.yaml_file import DEPTH_MAX, DIGITS_MAX, EXPANSION_MAX
 from sim.commands.command import JOBS_MAX, SEEDS_MAX
 from sim.faults import Fault
 from sim.limits import INT64_MAX, PATTERNS, REPEATS_MAX
 from sim.plans.actions import Action
 from sim.plans.plan import Plan
-from sim.plans.yaml_file import DEPTH_MAX, DIGITS_MAX, EXPANSION_MAX
 from sim.world.setup import Setup, Weather
 
 PAGE: Final = Path("docs/lists/plans.md")

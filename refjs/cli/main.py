@@ -68,7 +68,7 @@ COMMANDS: Final = {
         "conform run -s nats://127.0.0.1:4222",
     ),
     "oracle": Command("refjs.oracle.command", "", "show how a correct server responds", "oracle < questions.jsonl"),
-    "sim": Command("sim.commands.command", "sim", "simulate clusters under faults", "sim list"),
+    "sim": Command("refjs.cli.sim", "sim", "simulate clusters under faults", "sim list"),
     "models": Command("refjs.models.command", "", "run the model checker", "models --json", unix_only=True),
     "demo": Command("refjs.cli.demo", "demo", "run a short tour of refjs", "demo", unix_only=True),
 }

@@ -25,19 +25,20 @@ from weakref import WeakKeyDictionary
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.diagnosis.phrases import printable
+from refjs.observation.output import clean_line
+from refjs.observation.stalls import Conduct
+from refjs.observation.traffic import Journal, Traffic
 from sim.app.databases import Databases
 from sim.app.entry_point import SCRIPT, Main, NotSimulatedError, name_module
 from sim.app.isolation import isolate_application
 from sim.app.loop import VirtualLoop
 from sim.app.modules import is_own_file, isolate_modules
-from sim.app.output import capture_handler_errors, capture_output, clean_line
+from sim.app.output import capture_handler_errors, capture_output
 from sim.app.scheduler import BLOCKED_SECONDS, RunEnded, Scheduler
 from sim.app.services import PROCESS, Process, Start
 from sim.app.sockets import PORT, SimulatedTransport
-from sim.app.stalls import Conduct
 from sim.app.tasks import Tasks
 from sim.app.threads import interrupt_endless_loops
-from sim.app.traffic import Journal, Traffic
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.histories.records import AppRan
 from sim.plans.actions import ADMINISTRATOR, CrashService

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import logging
-import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
@@ -13,24 +12,9 @@ from inspect import iscoroutinefunction, signature
 from typing import Any, ClassVar, Final, TextIO, final
 from unittest.mock import patch
 
-from refjs.diagnosis.phrases import printable
 from sim.app.scheduler import Scheduler
 
-_NOISE: Final = re.compile(r"\x1b\[[0-9;]*m| at 0x[0-9a-f]+")
-"""Matches colours, and memory addresses, which would differ between two runs of one plan."""
-_VARYING: Final = re.compile(r"(?<!\.go:)\b\w*\d[\w.-]*|\b[A-Za-z]{20,}\b")
-"""Matches numbers, times and random names, but not the line number of a Go file."""
 _LINE_MAX: Final = 4096
-
-
-def clean_line(line: str) -> str:
-    """Return a line of an application's output as short, printable text."""
-    return printable(_NOISE.sub("", line).expandtabs(1).strip())
-
-
-def generalise_cause(cause: str) -> str:
-    """Return a cause or a name without the parts that differ between runs."""
-    return _VARYING.sub("#", cause)
 
 
 @final

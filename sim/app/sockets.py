@@ -8,9 +8,9 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, final
 
+from refjs.observation.traffic import Traffic
 from sim.app.scheduler import Scheduler
 from sim.app.services import PROCESS
-from sim.app.traffic import Traffic
 from sim.world.scheduler import Line
 from sim.world.tcp import TcpConnection
 

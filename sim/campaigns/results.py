@@ -19,9 +19,9 @@ import msgspec
 import refjs
 import sim
 from refjs.core.types.units import Nanos
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import RECORDS_MAX, read_input_file
 from refjs.support.lazy_names import missing_extra_message
-from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX
 from sim.plans.plan import Plan

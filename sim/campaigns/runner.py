@@ -12,9 +12,9 @@ from importlib import import_module
 from itertools import islice
 from typing import Final
 
+from refjs.support.bad_input import BadInputError
 from refjs.support.lazy_names import missing_extra_message
 from sim.analysis.waits import longest_waits
-from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
 from sim.campaigns.results import Row, plan_digest, scenario_code_digest
 from sim.plans.plan import Plan

@@ -14,7 +14,6 @@ from sim.wording import format_count, join_with_and
 HARMS: Final[Mapping[str, str]] = {
     "assertion": "an assertion of the application failed",
     "exception": "the application raised an exception",
-    "exit": "the command exited with an error",
     "P3": "an acknowledged message was lost",
     "M1": "a stream or consumer disappeared",
     "W1": "a work queue lost a message or gave it to two consumers",

@@ -4,28 +4,15 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from enum import StrEnum, unique
 from typing import Final, NewType, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.support.verdict_kind import Kind as Kind  # noqa: PLC0414 - a public name of this module
 
 FINDINGS_SHOWN: Final = 10
 
 Finding = NewType("Finding", str)
 """The text of one violation. A checker builds it with ``format_violation``, so that the text explains itself."""
-
-
-@unique
-class Kind(StrEnum):
-    """The kind of a verdict. A safety violation is a bad event, and a liveness violation is a lack of progress."""
-
-    OK = "ok"
-    SAFETY = "safety"
-    LIVENESS = "liveness"
-    STUCK = "stuck"
-    """The simulation could not continue, or its clients could never start."""
-    ALLOWED_LOSS = "allowed-loss"
-    """Acknowledged messages were lost to faults that no cluster of this size can survive."""
 
 
 SEVERITY: Final = (Kind.SAFETY, Kind.STUCK, Kind.LIVENESS, Kind.ALLOWED_LOSS, Kind.OK)

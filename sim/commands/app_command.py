@@ -11,17 +11,18 @@ from typing import Final
 import msgspec
 from rich.text import Text
 
+from refjs.observation.remarks import describe_remarks, describe_used_guarantees
+from refjs.support.bad_input import BadInputError
 from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
-from refjs.support.lazy_names import missing_extra_message
+from refjs.support.headline import print_headline
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.app.timeline import timeline
 from sim.app_search import Observations, first_failure
-from sim.bad_input import BadInputError
 from sim.checkers.headline import choose_exit_code_of_run, describe_result
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
-from sim.commands.verdict_table import describe_remarks, describe_used_guarantees, format_result_json, print_headline
+from sim.commands.verdict_table import format_result_json
 from sim.limits import INT64_MAX
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.custom import load_application
@@ -33,7 +34,10 @@ _ONLY_WITH_EXEC: Final = ("kill", "jobs", "timeout", "plan", "level", "port", "f
 
 
 def run_app(args: Namespace) -> int:
-    """Run the seeds in order. Print the timeline of a failure, and save its plan if requested."""
+    """Run the seeds in order. Print the timeline of a failure, and save its plan if requested.
+
+    ``--exec`` needs test servers, which the simulator does not know, so the caller supplies ``args.search_command``.
+    """
     if (args.application is None) == (args.exec is None):
         raise BadInputError("name either a Python application as FILE.py:FUNCTION, or a command with --exec")
     for name in _ONLY_WITH_EXEC if args.exec is None else ("only_assertions", "args"):
@@ -43,11 +47,9 @@ def run_app(args: Namespace) -> int:
         args.out.parent.resolve(strict=True)  # report a missing folder before the search, not after it
     args.seeds = args.seeds or (_SEEDS if args.budget is None else None)
     setup, seeds = parse_setup(args.profile, args.without), range(args.seed, args.seed + (args.seeds or INT64_MAX))
-    return (
-        _simulate_application(args, setup, seeds)
-        if args.exec is None
-        else _search_program_for_failures(args, setup, seeds)
-    )
+    if args.exec is None:
+        return _simulate_application(args, setup, seeds)
+    return int(args.search_command(args, list_disabled_guarantees(setup), seeds))
 
 
 def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
@@ -94,14 +96,6 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
     lines += [] if args.verbose else [f"To see every event: {shlex.join(again)}"]
     _print_failing_run(kind, describe_result(failing.result), seed, lines)
     return choose_exit_code_of_run(failing.result)
-
-
-def _search_program_for_failures(args: Namespace, setup: Setup, seeds: range) -> int:
-    try:
-        from sim.commands.exec_command import search_command  # noqa: PLC0415 - it needs the server's packages
-    except ModuleNotFoundError as error:
-        raise BadInputError(missing_extra_message("--exec", "server", error.name or "")) from error
-    return search_command(args, list_disabled_guarantees(setup), seeds)
 
 
 def _print_search_without_failure(args: Namespace, passed: int, seen: Observations) -> int:

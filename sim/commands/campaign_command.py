@@ -18,13 +18,13 @@ from rich.text import Text
 from refjs.core.types.units import SECOND
 from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
+from refjs.support.headline import COLORS, print_headline
 from refjs.support.processes.pool import defer_signals, sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
 from sim.checkers.headline import choose_exit_code, describe_failure
 from sim.checkers.verdict import SEVERITY, Kind, seconds
-from sim.commands.verdict_table import COLORS, print_headline
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.ignored_settings import print_ignored_settings

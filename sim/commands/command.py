@@ -19,13 +19,13 @@ from rich.table import Table
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.profile import RELEASES
 from refjs.support import vocabulary
+from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.internal_error import InternalError
 from refjs.support.release_names import find_release
 from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.vocabulary import Options, make_count_parser
-from sim.bad_input import BadInputError
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS

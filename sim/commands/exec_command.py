@@ -12,23 +12,28 @@ import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
+from refjs.diagnosis.phrases import format_count
+from refjs.observation.remarks import describe_remarks, describe_used_guarantees
+from refjs.observation.stalls import STALL_AFTER
+from refjs.support.bad_input import BadInputError
 from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
+from refjs.support.headline import print_headline
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from sim.app.stalls import STALL_AFTER
-from sim.bad_input import BadInputError
-from sim.checkers.headline import choose_exit_code, describe_failure
-from sim.checkers.verdict import Kind
-from sim.commands.verdict_table import describe_remarks, describe_used_guarantees, print_headline
+from refjs.support.verdict_kind import Kind
 from sim.programs.findings import Finding, Findings
 from sim.programs.plan import FaultKind, Level, load_program_plan
 from sim.programs.search import SHRUNK_MAX, ProgramSearch
-from sim.wording import format_count
 
 _LISTED_MAX: Final = 10
-_HARMS: Final = {Kind.SAFETY: "exit", Kind.LIVENESS: "stalled", Kind.STUCK: "simulator"}
-"""The name in ``HARMS`` for each verdict on a command."""
+_HARMS: Final = {
+    Kind.SAFETY: "failed: the command exited with an error",
+    Kind.LIVENESS: "failed: the application did not end",
+    Kind.STUCK: "inconclusive: the test server had an internal error",
+}
+_STALL: Final = "failed: a part of the application stalled after the faults ended"
+_EXIT_CODES: Final = {None: Exit.INCONCLUSIVE, Kind.OK: Exit.PASSED, Kind.STUCK: Exit.INTERNAL_ERROR}
 _NO_TESTS: Final = "To judge each test by itself, use go test -json, or write JUnit XML to $REFJS_JUNIT."
 _MILDER: Final = "These faults need retries in the application. For a suite that has none, use --level mild."
 
@@ -76,8 +81,8 @@ def _judge_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> t
         kind, failed = found[0].run.kind, {each.test for each in found if each.test and each.is_confirmed}
         if found[0].test and tests:
             return kind, f"failed: {len(failed):,} of {format_count(tests, 'test')} failed under faults in {runs}"
-        harm = "stopped" if found[0].run.ran.stall else _HARMS[kind]
-        return kind, f"{describe_failure(kind, [harm])} (seed {found[0].run.plan.seed})"
+        harm = _STALL if found[0].run.ran.stall else _HARMS[kind]
+        return kind, f"{harm} (seed {found[0].run.plan.seed})"
     if is_interrupted:
         return None, f"inconclusive: the search was interrupted after {runs}"
     if found:
@@ -103,7 +108,7 @@ def _report_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> 
     for finding, file in zip(found, files, strict=False):
         if file != args.plan:
             file.write_text(finding.run.plan.to_yaml(), encoding="utf-8")
-    return Exit.INCONCLUSIVE if kind is None else choose_exit_code(kind, [_HARMS.get(kind, "")])
+    return _EXIT_CODES.get(kind, Exit.FAILED)
 
 
 def _choose_plan_files(args: Namespace, findings: int) -> list[Path]:

@@ -14,14 +14,14 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.rng import Rng
+from refjs.support.bad_input import BadInputError
 from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
+from refjs.support.headline import COLORS, print_headline
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from sim.bad_input import BadInputError
 from sim.checkers.headline import choose_exit_code, describe_failure
 from sim.checkers.verdict import SEVERITY, Kind
-from sim.commands.verdict_table import COLORS, print_headline
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
 from sim.plans.seed_corpus import read_seed_corpus

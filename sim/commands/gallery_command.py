@@ -9,13 +9,13 @@ import msgspec
 from rich.table import Table
 from rich.text import Text
 
+from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
+from refjs.support.headline import print_headline
 from refjs.support.terminal import Progress, make_console
-from sim.bad_input import BadInputError
 from sim.checkers.headline import describe_harm
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
-from sim.commands.verdict_table import print_headline
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import Reproduction, show
 from sim.wording import format_count, join_with_and

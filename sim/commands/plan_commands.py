@@ -19,12 +19,13 @@ from rich.console import Console
 
 from refjs import __version__
 from refjs.support.exit_codes import Exit
+from refjs.support.headline import print_headline
 from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_text_file
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.headline import choose_exit_code_of_run, describe_failure, describe_result
 from sim.checkers.verdict import CheckResult, Kind
-from sim.commands.verdict_table import format_result_json, print_headline, print_verdict
+from sim.commands.verdict_table import format_result_json, print_verdict
 from sim.histories.history import History, parse_history
 from sim.histories.records import Began, Record
 from sim.pictures import story

@@ -17,10 +17,10 @@ from typing import Any, Final, final
 import msgspec
 
 from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
+from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars
-from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import SEVERITY

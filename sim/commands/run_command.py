@@ -10,8 +10,8 @@ from typing import Final
 from rich.text import Text
 
 from refjs.core.types.units import SECOND
+from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from sim.bad_input import BadInputError
 from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result

@@ -2,53 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from typing import Final
-
 import msgspec
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
+from refjs.support.headline import COLORS, print_headline
 from refjs.support.terminal import escape_control_chars
 from sim.checkers.headline import describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
-from sim.wording import format_count
-
-_REMARKS_MAX: Final = 5
-COLORS: Final = {
-    Kind.OK: "green",
-    Kind.SAFETY: "bold red",
-    Kind.LIVENESS: "yellow",
-    Kind.STUCK: "magenta",
-    Kind.ALLOWED_LOSS: "cyan",
-}
-
-
-def print_headline(console: Console, kind: Kind, headline: str) -> None:
-    """Print the first line of a command's output, whose first words are the verdict."""
-    word, colon, rest = escape_control_chars(headline).partition(":")
-    color = "yellow" if word == "inconclusive" else COLORS[kind]
-    console.print(Text.assemble((word, color), colon, rest), soft_wrap=True)
-
-
-def describe_remarks(remarks: Mapping[str, Sequence[int]]) -> list[str]:
-    """Return the lines for the suspicious things in a search without a failure, given the seeds of each."""
-    lines = [
-        f"  With {format_count(len(seeds), 'seed')}, such as {seeds[0]}, {text}." for text, seeds in remarks.items()
-    ]
-    more = len(lines) - _REMARKS_MAX
-    return lines[:_REMARKS_MAX] + ([f"  --json lists {format_count(more, 'more remark')}."] if more > 0 else [])
-
-
-def describe_used_guarantees(used: Collection[Guarantee]) -> list[str]:
-    """Return the lines that name the guarantees of refjs from which a passing application may have profited."""
-    options = [f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}" for each in sorted(used)]
-    advice = "It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:"
-    return [advice, *options] if options else []
 
 
 def print_verdict(console: Console, result: CheckResult, *, verbose: bool = False) -> None:

@@ -14,8 +14,8 @@ from typing import Final, final
 import msgspec
 
 from refjs.core.types.rng import Rng
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import RECORDS_MAX, read_input_file
-from sim.bad_input import BadInputError
 from sim.plans.plan import Plan, with_current_scenario_name
 from sim.scenarios.field_generator import pick_one
 

@@ -18,8 +18,8 @@ import msgspec
 
 from refjs import __version__
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import RECORDS_MAX, read_text_file
-from sim.bad_input import BadInputError
 from sim.histories.reader import BadRecordError, decode_record
 from sim.histories.records import (
     Began,

@@ -16,8 +16,8 @@ from typing import Final, get_args
 
 import msgspec
 
+from refjs.support.validation_errors import format_validation_error
 from sim.histories.records import Began, Observed, Record, Requested
-from sim.wording import format_validation_error
 from sim.world.world import NEVER
 
 TIME_MAX: Final = NEVER - 1

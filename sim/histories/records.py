@@ -12,8 +12,8 @@ from typing import Final, Literal, TypeAlias, final
 import msgspec
 
 from refjs.core.types.units import MINUTE, SECOND, Nanos, Seq
-from sim.histories.app_records import AppEvent as AppEvent  # noqa: PLC0414 - a public name of this module
-from sim.histories.app_records import AppRan as AppRan  # noqa: PLC0414
+from refjs.observation.records import AppEvent as AppEvent  # noqa: PLC0414 - a public name of this module
+from refjs.observation.records import AppRan as AppRan  # noqa: PLC0414
 from sim.histories.file_change import FileChange
 
 CONNECTION_BROKE: Final = "the connection broke"

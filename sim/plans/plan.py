@@ -12,8 +12,11 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.support import yaml_file
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_text_file
-from sim.bad_input import BadInputError
+from refjs.support.validation_errors import format_validation_error
+from refjs.support.yaml_file import BadYamlError
 from sim.faults import (
     LEADER,
     Blow,
@@ -33,8 +36,7 @@ from sim.faults.machines import max_added_servers
 from sim.histories.history import History
 from sim.histories.records import Began, ConsumerTerms
 from sim.histories.requests import history_record_for_request, parse_recorded_stream_config
-from sim.limits import INT64_MAX, REPEATS_MAX
-from sim.plans import yaml_file
+from sim.limits import INT64_MAX, PATTERNS, REPEATS_MAX
 from sim.plans.actions import (
     ADMINISTRATOR,
     Action,
@@ -54,8 +56,6 @@ from sim.plans.actions import (
 )
 from sim.plans.renamed_scenarios import find_current_scenario_name
 from sim.plans.trace_files import BadTraceError, embed_traces
-from sim.plans.yaml_file import BadYamlError
-from sim.wording import format_validation_error
 from sim.world.releases import Release
 from sim.world.setup import Setup, server_name
 from sim.world.topology import Shape
@@ -215,7 +215,7 @@ def with_trace_files(plan: Plan, folder: Path) -> Plan:
 def parse_plan(text: str) -> Plan:
     """Parse a plan from YAML text, or raise ``BadPlanError`` if the text is not a valid plan."""
     try:
-        plan = yaml_file.parse_yaml(text, Plan, choices=_CHOICES)
+        plan = yaml_file.parse_yaml(text, Plan, choices=_CHOICES, patterns=PATTERNS)
     except BadYamlError as error:
         raise BadPlanError(str(error)) from error
     if plan.end_ms <= plan.heal_ms:
@@ -236,7 +236,7 @@ def plan_of(history: History) -> Plan | None:
     try:
         return with_current_scenario_name(msgspec.convert(began.plan, Plan))
     except msgspec.ValidationError as error:
-        problem = format_validation_error(error)
+        problem = format_validation_error(error, patterns=PATTERNS)
         raise BadPlanError(f"the plan in the history is not valid in this version of refjs: {problem}") from error
 
 
@@ -313,7 +313,9 @@ def _check_request_recordable(action: Action) -> None:
             case _:
                 pass
     except msgspec.ValidationError as error:
-        raise BadPlanError(f"the request at {action.at_ms} ms is invalid: {format_validation_error(error)}") from error
+        raise BadPlanError(
+            f"the request at {action.at_ms} ms is invalid: {format_validation_error(error, patterns=PATTERNS)}"
+        ) from error
     except (ValueError, IndexError) as error:
         example = "a complete API subject such as STREAM.PURGE.ORDERS"
         raise BadPlanError(f"the request at {action.at_ms} ms is invalid: expected {example}") from error

@@ -9,9 +9,9 @@ import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import Nanos
-from sim.app.output import generalise_cause
-from sim.app.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
-from sim.checkers.verdict import Kind
+from refjs.observation.output import generalise_cause
+from refjs.observation.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
+from refjs.support.verdict_kind import Kind
 from sim.programs.runner import ProgramRun
 
 

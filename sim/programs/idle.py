@@ -10,8 +10,8 @@ from refjs.control.traffic import Traffic
 from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos
-from sim.world.world import NEVER
 
+_NEVER: Final[Nanos] = 1 << 62
 QUIET: Final = 137 * MILLISECOND
 """The silence before a program counts as idle. It is not a round number, at which a sleeping test would wake."""
 LONG_SILENCE: Final = 900 * MILLISECOND
@@ -32,7 +32,7 @@ class Activity:
         if seen.kind == "pull":
             pull = decode_pull_request(message.payload())
             if not pull.idle_heartbeat and (pull.expires or not pull.no_wait):
-                self._fetches[key] = now + pull.expires if pull.expires else NEVER, pull.batch
+                self._fetches[key] = now + pull.expires if pull.expires else _NEVER, pull.batch
         elif seen.kind == "delivery" and key in self._fetches:
             expiry, lacking = self._fetches.pop(key)
             if lacking > 1:

@@ -20,7 +20,7 @@ from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
 from refjs.diagnosis.phrases import printable
-from sim.app.traffic import EVENTS_MAX, Journal, Traffic
+from refjs.observation.traffic import EVENTS_MAX, Journal, Traffic
 from sim.programs.idle import LONG_SILENCE, QUIET, Activity
 from sim.programs.plan import MILD_FAULTS, FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum, unique
+from hashlib import blake2b
 from pathlib import Path
 from typing import Annotated, Final, Literal, NamedTuple, final
 
@@ -11,10 +12,9 @@ import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import FileTooLargeError, read_text_file
-from sim.plans.plan import BadPlanError
-from sim.plans.yaml_file import BadYamlError, dump_yaml, parse_yaml
-from sim.world.world import World
+from refjs.support.yaml_file import BadYamlError, dump_yaml, parse_yaml
 
 Trigger = Literal["publish", "ack", "delivery", "api"]
 
@@ -93,15 +93,15 @@ class Moment(NamedTuple):
 
 
 def load_program_plan(path: Path) -> ProgramPlan:
-    """Read a plan, or raise ``BadPlanError``."""
+    """Read a plan, or raise ``BadInputError``."""
     try:
         text = read_text_file(path, _FILE_MAX)
     except FileTooLargeError:
-        raise BadPlanError(f"{path} is larger than 1 MiB, so it is not a plan for --exec") from None
+        raise BadInputError(f"{path} is larger than 1 MiB, so it is not a plan for --exec") from None
     try:
         return parse_yaml(text, ProgramPlan, choices={"fault": list(FaultKind)})
     except BadYamlError as error:
-        raise BadPlanError(f"{path} is not a valid plan for --exec: {error}") from error
+        raise BadInputError(f"{path} is not a valid plan for --exec: {error}") from error
 
 
 def restrict_moments(moments: Sequence[Moment], level: Level) -> Sequence[Moment]:
@@ -118,7 +118,8 @@ def generate_faults(
     seed: int, moments: Sequence[Moment], *, may_kill: bool, level: Level = Level.SEVERE
 ) -> tuple[ProgramFault, ...]:
     """Return the faults of a seed. The kind of message and its stream are drawn first, so that polling gets few."""
-    rng, groups = World(seed).stream("plan"), dict[tuple[str, str, bool], list[Moment]]()
+    rng = Rng(int.from_bytes(blake2b(f"{seed}/plan".encode(), digest_size=8).digest()))
+    groups = dict[tuple[str, str, bool], list[Moment]]()
     for moment in moments:
         groups.setdefault((moment.at, moment.stream, FaultKind.RECONNECT in moment.faults), []).append(moment)
     weighted = [group for (at, _, _), group in groups.items() for _ in range(_WEIGHTS[at])]

@@ -17,12 +17,12 @@ from msgspec.structs import replace
 from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
 from refjs.control.sandbox import Sandbox
+from refjs.observation.output import generalise_cause
+from refjs.observation.records import AppRan
+from refjs.observation.stalls import Conduct
+from refjs.observation.timeline import format_timeline
 from refjs.support.processes.supervisor import Process, kill_group, launch_process
-from sim.app.output import generalise_cause
-from sim.app.stalls import Conduct
-from sim.app.timeline import format_timeline
-from sim.checkers.verdict import Kind
-from sim.histories.records import AppRan
+from refjs.support.verdict_kind import Kind
 from sim.programs.injector import Injector
 from sim.programs.plan import Moment, ProgramFault, ProgramPlan
 from sim.programs.results import (

@@ -16,15 +16,15 @@ from refjs.control.hub import Hub
 from refjs.control.local import LocalHub
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
+from refjs.diagnosis.phrases import format_count
+from refjs.support.bad_input import BadInputError
 from refjs.support.budget import Budget
 from refjs.support.terminal import Progress
-from sim.bad_input import BadInputError
-from sim.checkers.verdict import Kind
+from refjs.support.verdict_kind import Kind
 from sim.programs.findings import Finding, Findings
 from sim.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
 from sim.programs.results import COMMAND
 from sim.programs.runner import ProgramRun, TimeLimit, run_program
-from sim.wording import format_count
 
 REPLAYS: Final = 3
 CONTROLS: Final = 9

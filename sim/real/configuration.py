@@ -15,9 +15,9 @@ from typing import Final, final
 
 from refjs.conf.parser import parse_text
 from refjs.conf.values import ConfigError, Content, Date, Value
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
 from refjs.testing.sockets import LOOPBACK
-from sim.bad_input import BadInputError
 from sim.cluster.configuration import OPERATOR
 from sim.real.processes import RealHost
 from sim.whatif.nats_conf import redact_parser_error

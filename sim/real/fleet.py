@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.support.bad_input import BadInputError
 from refjs.testing.route_proxy import Carry, Deliver, RouteRelay
 from refjs.testing.sockets import LOOPBACK, Connection, Poller
-from sim.bad_input import BadInputError
 from sim.clients.real_time import Live
 from sim.faults import Ambush
 from sim.plans.actions import ADMINISTRATOR, client_names

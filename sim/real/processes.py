@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Final, NamedTuple, NoReturn, final
 
 from refjs.core.types.units import Nanos
+from refjs.support.bad_input import BadInputError
 from refjs.support.processes.cluster_wiring import ClusterWiring
 from refjs.support.processes.supervisor import Process, has_process_groups, kill_group, launch_process, signal_group
 from refjs.testing.sockets import LOOPBACK
-from sim.bad_input import BadInputError
 from sim.histories.file_change import FileChange, diff_file_contents
 from sim.world.disk import Fate
 from sim.world.server import ProcessState

@@ -17,7 +17,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from sim.checkers.verdict import Kind, seconds
 from sim.clients.real_time import Live
 from sim.faults import Ambush, Upgrade

@@ -13,10 +13,10 @@ from refjs.core.cluster.weakening import Weakening
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
+from refjs.observation.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
+from refjs.support.bad_input import BadInputError
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
-from sim.app.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
-from sim.bad_input import BadInputError
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.profiles import NATS_2_15, SAFE
 from sim.faults import LEADER, Fault, Kill, Partition, Pause, PowerFailure, StepDown

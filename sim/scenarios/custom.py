@@ -17,6 +17,7 @@ from traceback import extract_tb
 from types import ModuleType
 from typing import Final, ParamSpec, TypeVar
 
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
 from sim.app.entry_point import (
     SCRIPT,
@@ -26,7 +27,6 @@ from sim.app.entry_point import (
     is_own_async_function,
     run_entry_point,
 )
-from sim.bad_input import BadInputError
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Verdict
 from sim.plans.plan import Plan

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,

@@ -10,8 +10,9 @@ from typing import Annotated, Final, Literal, final
 import msgspec
 
 from refjs.core.types.units import MINUTE
+from refjs.support.validation_errors import format_validation_error
+from sim.limits import PATTERNS
 from sim.whatif.settings import BadSettingsError, Consumer, Settings, Span
-from sim.wording import format_validation_error
 
 STREAM_FIELDS: Final = ("num_replicas", "storage", "duplicate_window")
 CONSUMER_FIELDS: Final = ("ack_policy", "ack_wait", "backoff", "max_deliver", "max_ack_pending")
@@ -99,7 +100,7 @@ def parse_stream_or_consumer_info(text: str, path: str) -> StreamFile | Consumer
             raise BadSettingsError(f"{path} describes a consumer but has no `stream_name`")
         return _parse_consumer_info(info, path) if info.stream_name else _parse_stream_info(info, path)
     except msgspec.ValidationError as error:
-        problem = re.sub(r"value '.*'", "value", format_validation_error(error))
+        problem = re.sub(r"value '.*'", "value", format_validation_error(error, patterns=PATTERNS))
         raise BadSettingsError(f"{path} is not valid stream or consumer info: {problem}") from None
 
 

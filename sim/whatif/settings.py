@@ -9,7 +9,7 @@ import msgspec
 
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import MINUTE, SECOND, Nanos
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 
 SYNC_INTERVAL: Final[Nanos] = 2 * MINUTE
 """nats-server's default ``sync_interval``."""

@@ -38,7 +38,7 @@ from refjs.conform.traces.normalize import said
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from tests.hunting.broken_rules import FILE
 from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from tools.mutants.runner import TIMEOUT, Result, Target

@@ -10,9 +10,9 @@ from pathlib import Path
 from time import monotonic, time_ns
 
 from refjs.core.types.rng import Rng
+from refjs.support.bad_input import BadInputError
 from refjs.support.core_build import COMPILED
 from refjs.support.terminal import Progress, escape_control_chars
-from sim.bad_input import BadInputError
 from sim.exploration.corpus import Corpus
 from sim.exploration.mutators import SHARES
 from sim.exploration.search import explore, generate_plans

@@ -18,7 +18,7 @@ from typing import Final
 
 import pytest
 
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Mutant
 from tools.mutants.runner import Result, Target

@@ -18,7 +18,7 @@ from typing import Final, final
 from msgspec.structs import replace as replace_struct
 
 from refjs.core.raft.config import RaftRules
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Kind
 from sim.cluster.profiles import SAFE

@@ -20,7 +20,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import (

@@ -26,8 +26,8 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 import msgspec
 
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
-from sim.bad_input import BadInputError
 from sim.plans.actions import Action
 
 Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef

@@ -17,9 +17,9 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
+from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import RECORDS_MAX, read_input_file
 from refjs.support.terminal import Progress, escape_control_chars
-from sim.bad_input import BadInputError
 from sim.plans.plan import Plan
 from tools.mutants.operators import sample_mutants
 from tools.mutants.patch import CATALOGUE, Mutant, load_patch_mutants

@@ -13,9 +13,9 @@ from tempfile import TemporaryDirectory
 from time import monotonic
 from typing import Final, final
 
+from refjs.support.bad_input import BadInputError
 from refjs.support.processes.pool import STOP_REQUESTED
 from refjs.support.processes.supervisor import kill_group, launch_process
-from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.clients.real_time import Live
 from sim.plans.plan import Plan

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
+from refjs.observation.traffic import Traffic
 from sim.app import host
-from sim.app.traffic import Traffic
 from sim.faults import LEADER, Kill, Partition, Pause
 from sim.histories.records import AppRan, Mark, Marked
 from sim.plans.plan import Plan

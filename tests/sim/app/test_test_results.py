@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sim.app.output import generalise_cause
+from refjs.observation.output import generalise_cause
 from sim.programs.results import Outcome, decode_output_line, find_cause, read_outcomes
 
 JUNIT = """<testsuites><testsuite>

@@ -12,7 +12,7 @@ from sim.scenarios.run_checks import _APPLICATION, _RUNS
 
 def test_every_property_has_its_own_harm() -> None:
     """Each property, and each way in which a run or an application fails, has a phrase that no other has."""
-    assert HARMS.keys() == {*PROPERTY_IDS, *_RUNS, *_APPLICATION, "exit"}
+    assert HARMS.keys() == {*PROPERTY_IDS, *_RUNS, *_APPLICATION}
     assert len(set(HARMS.values())) == len(HARMS)
 
 

@@ -17,7 +17,7 @@ from types import CodeType
 import pytest
 
 from refjs.core.stream.duplicate_window import DuplicateWindow
-from sim.bad_input import BadInputError
+from refjs.support.bad_input import BadInputError
 from tests.hunting.broken_rules import BROKEN
 from tools.mutants.campaign import scenario_for_patch
 from tools.mutants.patch import (

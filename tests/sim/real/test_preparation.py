@@ -12,8 +12,8 @@ import pytest
 from refjs.cli.main import main
 from refjs.conf.parser import parse_text
 from refjs.core.types.rng import Rng
+from refjs.support.bad_input import BadInputError
 from sim import faults as f
-from sim.bad_input import BadInputError
 from sim.checkers.scope import unchecked_properties
 from sim.clients.info_responses import Peer, Placement
 from sim.histories.history import History

@@ -20,7 +20,7 @@ from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 from refjs.diagnosis.ack_mistakes import AckSubject
 from refjs.diagnosis.phrases import printable
-from sim.app.stalls import Conduct, Role, Silence
+from refjs.observation.stalls import Conduct, Role, Silence
 
 _LOOK_EVERY: Final = SECOND // 2
 _KEYS: Final = b"$KV."

@@ -18,7 +18,7 @@ import msgspec
 import yaml
 from msgspec import inspect
 
-from sim.wording import format_validation_error
+from refjs.support.validation_errors import format_validation_error
 
 T = TypeVar("T")
 
@@ -41,10 +41,17 @@ class BadYamlError(Exception):
     """The YAML text is not a valid record of the expected type. The error message is one sentence."""
 
 
-def parse_yaml(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = MappingProxyType({})) -> T:
+def parse_yaml(
+    text: str,
+    kind: type[T],
+    *,
+    choices: Mapping[str, Sequence[str]] = MappingProxyType({}),
+    patterns: Mapping[str, str] | None = None,
+) -> T:
     """Parse YAML text into a record of type ``kind``, or raise ``BadYamlError`` if the text is invalid.
 
-    ``choices`` maps a field's name to its valid values, which the error message lists.
+    ``choices`` maps a field's name to its valid values, which the error message lists. ``patterns`` describes the text
+    that each regular expression accepts.
     """
     try:
         root = yaml.compose(text, Loader=yaml.SafeLoader)
@@ -67,7 +74,7 @@ def parse_yaml(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]]
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
         path = str(error).partition(" - at `")[2].rstrip("`")
-        problem = format_validation_error(error, choices.get(path.rpartition(".")[2], ()))
+        problem = format_validation_error(error, choices.get(path.rpartition(".")[2], ()), patterns)
         raise _make_error_at_node(_find_closest_node_at_path(root, path), problem) from error
 
 
