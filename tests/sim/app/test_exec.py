@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
-from sim.programs import search
-from sim.programs.plan import (
+from refjs.programs import search
+from refjs.programs.plan import (
     MILD_FAULTS,
     FaultKind,
     Moment,

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
-from sim.programs import search
-from sim.programs.plan import FaultKind, Level, Moment, ProgramFault, ProgramPlan, restrict_moments
+from refjs.programs import search
+from refjs.programs.plan import FaultKind, Level, Moment, ProgramFault, ProgramPlan, restrict_moments
 from tests.sim.app.test_applications import command
 
 SUITE = r"""

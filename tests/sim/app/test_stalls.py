@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
+from refjs.programs import search
+from refjs.programs.plan import FaultKind, ProgramFault, ProgramPlan
 from sim.app.timeline import timeline
 from sim.commands.plan_commands import plan_with_result
 from sim.faults import Kill
 from sim.histories.records import AppRan
 from sim.plans.plan import Plan
-from sim.programs import search
-from sim.programs.plan import FaultKind, ProgramFault, ProgramPlan
 from sim.scenarios.custom import load_scenario
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup

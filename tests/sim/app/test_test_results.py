@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from refjs.observation.output import generalise_cause
-from sim.programs.results import Outcome, decode_output_line, find_cause, read_outcomes
+from refjs.programs.results import Outcome, decode_output_line, find_cause, read_outcomes
 
 JUNIT = """<testsuites><testsuite>
 <testcase classname="shop" name="passes"/>

@@ -21,8 +21,8 @@ from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
 from refjs.diagnosis.phrases import printable
 from refjs.observation.traffic import EVENTS_MAX, Journal, Traffic
-from sim.programs.idle import LONG_SILENCE, QUIET, Activity
-from sim.programs.plan import MILD_FAULTS, FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
+from refjs.programs.idle import LONG_SILENCE, QUIET, Activity
+from refjs.programs.plan import MILD_FAULTS, FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
 
 _EFFECTS: Final[dict[FaultKind, tuple[Action | None, str]]] = {
     FaultKind.LOST_REPLY: (Action.LOSE_REPLY, "the server handles it, but the reply is lost"),

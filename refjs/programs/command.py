@@ -15,6 +15,9 @@ from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import format_count
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.observation.stalls import STALL_AFTER
+from refjs.programs.findings import Finding, Findings
+from refjs.programs.plan import FaultKind, Level, load_program_plan
+from refjs.programs.search import SHRUNK_MAX, ProgramSearch
 from refjs.support.bad_input import BadInputError
 from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
@@ -22,9 +25,6 @@ from refjs.support.headline import print_headline
 from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.verdict_kind import Kind
-from sim.programs.findings import Finding, Findings
-from sim.programs.plan import FaultKind, Level, load_program_plan
-from sim.programs.search import SHRUNK_MAX, ProgramSearch
 
 _LISTED_MAX: Final = 10
 _HARMS: Final = {

@@ -17,14 +17,14 @@ from refjs.control.local import LocalHub
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import format_count
+from refjs.programs.findings import Finding, Findings
+from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
+from refjs.programs.results import COMMAND
+from refjs.programs.runner import ProgramRun, TimeLimit, run_program
 from refjs.support.bad_input import BadInputError
 from refjs.support.budget import Budget
 from refjs.support.terminal import Progress
 from refjs.support.verdict_kind import Kind
-from sim.programs.findings import Finding, Findings
-from sim.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
-from sim.programs.results import COMMAND
-from sim.programs.runner import ProgramRun, TimeLimit, run_program
 
 REPLAYS: Final = 3
 CONTROLS: Final = 9

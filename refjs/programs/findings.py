@@ -11,8 +11,8 @@ from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import Nanos
 from refjs.observation.output import generalise_cause
 from refjs.observation.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
+from refjs.programs.runner import ProgramRun
 from refjs.support.verdict_kind import Kind
-from sim.programs.runner import ProgramRun
 
 
 @final

@@ -21,11 +21,9 @@ from refjs.observation.output import generalise_cause
 from refjs.observation.records import AppRan
 from refjs.observation.stalls import Conduct
 from refjs.observation.timeline import format_timeline
-from refjs.support.processes.supervisor import Process, kill_group, launch_process
-from refjs.support.verdict_kind import Kind
-from sim.programs.injector import Injector
-from sim.programs.plan import Moment, ProgramFault, ProgramPlan
-from sim.programs.results import (
+from refjs.programs.injector import Injector
+from refjs.programs.plan import Moment, ProgramFault, ProgramPlan
+from refjs.programs.results import (
     COMMAND,
     LINES_MAX,
     Outcome,
@@ -33,6 +31,8 @@ from sim.programs.results import (
     find_cause,
     read_outcomes,
 )
+from refjs.support.processes.supervisor import Process, kill_group, launch_process
+from refjs.support.verdict_kind import Kind
 
 _SERVERS: Final = 3
 _POLL_SECONDS: Final = 0.03
