@@ -9,8 +9,8 @@ JUPYTER := .venv/.jupyter
 PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3 python
 TESTS := $(BIN)/python -m pytest -n 2 --dist worksteal
 QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/conform/test_in_process.py::test_every_vector_passes_in_process
-# A failed test with real servers is rerun (tests/conftest.py). In CI, the sixth rerun fails the check.
-RERUNS := $(if $(CI),--max-suite-reruns=5)
+# The tests in tests/reruns.py get a second attempt. In CI, the sixth rerun fails the check.
+RERUNS := --rerun-show-tracebacks $(if $(CI),--max-suite-reruns=5)
 
 .PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check lists bench wheel compiled \
 	determinism nightly search mutants jupyter notebooks package-check image-check readme-check constraints clean
@@ -34,7 +34,7 @@ test-all: $(CURRENT) ## | run the tests of both test and test-more; WRITE=1 upda
 	@$(TESTS) $(RERUNS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets
-	@HYPOTHESIS_PROFILE=quick REFJS_GROUP_TRACES=12 $(TESTS) -q -m "not long and not slow and not flaky" $(QUICK)
+	@HYPOTHESIS_PROFILE=quick REFJS_GROUP_TRACES=12 $(TESTS) -q -m "not long and not slow and not peer" $(QUICK)
 
 lint: $(CURRENT) ## 1 s | check ruff's rules and formatting
 	@$(BIN)/ruff check .
@@ -56,7 +56,7 @@ imports: $(CURRENT) ## 1 s | check that packages import only from lower layers
 	@NO_COLOR=1 $(BIN)/lint-imports --no-logo
 
 interop: $(CURRENT) ## | run the official clients and the `nats` command against refjs and nats-server
-	@$(BIN)/python -m pytest $(RERUNS) -m interop tests/interop tests/sim/pictures/test_report.py -rs
+	@$(BIN)/python -m pytest $(RERUNS) -m interop tests/interop tests/sim/pictures/test_report.py -rfERs
 
 matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
 	@$(BIN)/python -m tools.matrix

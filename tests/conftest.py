@@ -27,7 +27,7 @@ from hypothesis.internal.conjecture import providers
 import refjs.core.types.units
 import refjs.support.terminal
 from refjs.testing.peer import find_nats_server
-from tests import selection
+from tests import reruns, selection
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
 
@@ -52,17 +52,6 @@ _HAS_FAILED = pytest.StashKey[bool]()
 PEERS_REQUIRED = bool(os.environ.get("CI"))
 TOOLS_REQUIRED = bool(os.environ.get("REFJS_REQUIRE_TOOLS"))
 NO_PEER = missing_tools.reason("nats-server")
-
-_REAL_SOCKETS: Final = (
-    "tests/differential/",
-    "tests/e2e/",
-    "tests/interop/",
-    "tests/server/",
-    "tests/testing/",
-    "tests/control/",
-    "tests/oracle/",
-)
-_NO_SOCKETS: Final = "tests/server/layers/"
 
 CORE_IS_COMPILED = not str(refjs.core.types.units.__file__).endswith(".py")
 
@@ -101,19 +90,12 @@ def _no_progress_lines(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # The option -m must see the markers.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Retry a failed test up to twice if it uses nats-server or real sockets.
-
-    Threads and machine load may cause one failure, but not three. The summary counts the retries. Tests in virtual time
-    are deterministic, so they are never retried.
-
-    Also mark the comparisons with nats-server as ``long``, and the tests of ``make test`` as ``fast``.
-    """
+    """Mark the comparisons with nats-server, the tests that may be rerun, and the tests of ``make test``."""
     for item in items:
-        is_peer = item.get_closest_marker("peer") is not None
-        if is_peer and item.nodeid.startswith("tests/differential/"):
+        if item.get_closest_marker("peer") is not None and item.nodeid.startswith("tests/differential/"):
             item.add_marker(pytest.mark.long)
-        if is_peer or (item.nodeid.startswith(_REAL_SOCKETS) and not item.nodeid.startswith(_NO_SOCKETS)):
-            item.add_marker(pytest.mark.flaky(reruns=2))
+        if reruns.may_rerun(item.nodeid):
+            item.add_marker(pytest.mark.flaky(reruns=1))
     selection.mark_fast_tests(items, selection.read_durations())
 
 

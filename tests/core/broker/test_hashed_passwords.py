@@ -125,7 +125,6 @@ def test_queued_request_runs_as_the_authenticated_user() -> None:
 
 
 @pytest.mark.req("PRO-AUT-002")
-@pytest.mark.flaky(reruns=2)  # real sockets
 def test_real_server_accepts_the_password_but_not_its_hash() -> None:
     """Over a real socket, the password that matches a hash is accepted and the hash itself is rejected."""
     with InProcessServer(ServerOptions(host="127.0.0.1", port=RANDOM_PORT, security=SECURITY)) as server:
