@@ -2,8 +2,9 @@
 
 The tree is copied to ``build/compiled`` and ``setup.py`` compiles the core there; the source tree stays as it is.
 Edges, models, tests and most of the simulator stay interpreted: they find the compiled packages under the same names.
-With ``--test`` the tests of the core and the server then run in the copy.  A second build compiles only what has
-changed.  With ``--wheel``, the libraries come from a wheel of the same sources, and nothing is compiled.
+With ``--test`` the tests of the core and the server then run in the copy.  With ``CC="ccache gcc"``,
+a second build compiles only what has changed.  With ``--wheel``, the libraries come from a wheel of the same sources,
+and nothing is compiled.
 
 Everything needed comes with ``.[dev]`` except a C compiler and Python's headers.
 """
@@ -49,23 +50,13 @@ class CannotCompileError(Exception):
     """The core cannot be compiled here; ``str(error)`` is one sentence."""
 
 
-def build(*, trained: bool = False) -> Path:
-    """Make ``build/compiled`` current and return it; raise ``CannotCompileError`` where that is impossible.
-
-    ``trained`` takes twice as long, and makes it faster: the first build counts which ways simulations go, and the
-    second one lays these ways out straight.
-    """
+def build() -> Path:
+    """Make ``build/compiled`` current and return it; raise ``CannotCompileError`` where that is impossible."""
     _copy()
     started = time.monotonic()
-    if trained:
-        shutil.rmtree(TREE / "build", ignore_errors=True)
-        _compile("-fprofile-generate")
-        _train()
-        for compiled in TREE.rglob("*.o"):
-            compiled.unlink()
-        _compile("-fprofile-use -w")
-    else:
-        _compile()
+    command = [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"]
+    if subprocess.run(command, cwd=TREE, env={**os.environ, "REFJS_CORE": "compiled"}, check=False).returncode:
+        raise CannotCompileError("the core could not be compiled; the reason stands above")
     (TREE / BUILD_MARKER).touch()
     print(f"compiled into {TREE.relative_to(ROOT)} in {time.monotonic() - started:.0f} s", flush=True)
     return TREE
@@ -74,8 +65,6 @@ def build(*, trained: bool = False) -> Path:
 def unpack_core(wheel: Path) -> Path:
     """Make ``build/compiled`` current with the libraries of ``wheel``, and return it."""
     _copy()
-    for stale in [path for name in ("refjs", "sim") for path in (TREE / name).rglob("*.so")]:
-        stale.unlink()
     try:
         with zipfile.ZipFile(wheel) as archive:
             archive.extractall(TREE, [name for name in archive.namelist() if name.endswith(".so")])
@@ -85,23 +74,8 @@ def unpack_core(wheel: Path) -> Path:
     return TREE
 
 
-def _compile(flags: str = "") -> None:
-    environment = {**os.environ, "REFJS_CORE": "compiled"}
-    if flags:  # they take the place of how this Python was compiled, the first two among it
-        environment["CFLAGS"] = f"-DNDEBUG -fwrapv {flags}"
-    command = [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"]
-    if subprocess.run(command, cwd=TREE, env=environment, check=False).returncode:
-        raise CannotCompileError("the core could not be compiled; the reason stands above")
-
-
-def _train() -> None:
-    """Run what is to be fast; the counts are written beside the object files."""
-    command = [sys.executable, "-c", "from benchmarks.simulator import exercise; exercise()"]
-    subprocess.run(command, cwd=TREE, env={**os.environ, "PYTHONPATH": str(TREE)}, check=True)
-
-
 def _copy() -> None:
-    """Make the sources in ``TREE`` equal to ours, touching only what differs."""
+    """Make the files in ``TREE`` equal to ours, which removes the libraries of an earlier build."""
     wanted = {path.relative_to(ROOT) for name in COPIED for path in _files(ROOT / name)}
     for path in wanted:
         target = TREE / path
@@ -110,7 +84,7 @@ def _copy() -> None:
             shutil.copyfile(ROOT / path, target)
     for name in COPIED:
         for target in _files(TREE / name):
-            if target.relative_to(TREE) not in wanted and target.suffix != ".so":
+            if target.relative_to(TREE) not in wanted:
                 target.unlink()
 
 
@@ -139,11 +113,10 @@ def main(arguments: list[str]) -> int:
         "--test", action="store_true", help="run the tests of the core and the server on the compiled core"
     )
     parser.add_argument("--fast", action="store_true", help="with --test, run only the tests that make test runs")
-    parser.add_argument("--trained", action="store_true", help="compile twice, for what the simulator does most")
     parser.add_argument("--wheel", type=Path, help="take the compiled core from this wheel instead of compiling")
     wanted = parser.parse_args(arguments)
     try:
-        tree = unpack_core(wanted.wheel) if wanted.wheel else build(trained=wanted.trained)
+        tree = unpack_core(wanted.wheel) if wanted.wheel else build()
     except CannotCompileError as error:
         print(error, file=sys.stderr)
         return 1

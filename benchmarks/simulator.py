@@ -55,16 +55,6 @@ def measure() -> dict[str, float]:
     }
 
 
-def exercise() -> None:
-    """Run typical simulations for a few seconds to collect data for profile-guided optimisation."""
-    _measure_short_chaos_run_rate()
-    _measure_runs_per_second(scenario_named("chaos"))
-    for publishers in range(2):
-        _measure_simulation_speed(
-            scenario_named("leader_crash"), default_workload(publishers=publishers, workers=0, every_ms=92), _PROFILE_MS
-        )
-
-
 def _measure_simulation_speed(scenario: Scenario, clients: tuple[Action, ...], end_ms: int) -> float:
     return run(scenario, 1, Plan(heal_ms=1_000, end_ms=end_ms, clients=clients)).speed
 

@@ -98,7 +98,7 @@ class StoredMessage:
 
     A message that was loaded from the on-disk index reads its body through a ``Home`` object on first access. A message
     that is kept in memory has no reference back to its store, because such a reference would form a cycle. The garbage
-    collector does not scan messages for reference cycles (``benchmarks/reuse.py``).
+    collector does not scan messages for reference cycles (``tools/compiler/reuse.py``).
     """
 
     __slots__ = ("_body", "header_size", "location", "newer_seq", "older_seq", "seq", "size", "subject", "ts")

@@ -1,13 +1,13 @@
-"""Records that the garbage collector does not track once the core is compiled (``benchmarks/reuse.py``)."""
+"""Records that the garbage collector does not track once the core is compiled (``tools/compiler/reuse.py``)."""
 
 from __future__ import annotations
 
 import gc
 from types import FunctionType, ModuleType
 
-from benchmarks.reuse import RECORDS
 from refjs.support.core_build import COMPILED
 from refjs.testing.virtual import VirtualServer
+from tools.compiler.reuse import RECORDS
 
 STREAM = b'{"name":"S","subjects":["s.*"],"storage":"%b"}'
 CONSUMER = b'{"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}'

@@ -347,8 +347,8 @@ def test_build_that_cannot_obey_refjs_core_says_why(core: str, reason: str, repo
     assert ran.stderr.startswith(f"refjs: {reason}")
 
 
-def test_compiled_core_is_reused_until_a_source_changes(tmp_path: Path) -> None:
-    """A later build needs no compiler, with or without ``REFJS_CORE``. One small module stands for the core."""
+def test_only_refjs_core_decides_whether_the_core_is_compiled(tmp_path: Path) -> None:
+    """What an earlier build has left in the clone changes nothing. One small module stands for the core."""
     (tmp_path / "clone").mkdir()
     clone = copy_repository(tmp_path / "clone")
     settings = clone / "pyproject.toml"
@@ -368,11 +368,8 @@ def test_compiled_core_is_reused_until_a_source_changes(tmp_path: Path) -> None:
     compiled = build_libraries("gcc", "as", "ld", REFJS_CORE="compiled")
     assert [name.partition(".")[0] for name in compiled] == ["refjs/core/types/digits", "refjs/core__mypyc"]
     assert build_libraries(REFJS_CORE="python") == []
-    assert build_libraries() == compiled
-    assert build_libraries(REFJS_CORE="compiled") == compiled
-    with (clone / "refjs" / "core" / "types" / "units.py").open("a") as source:
-        source.write("# changed\n")
     assert build_libraries() == []
+    assert build_libraries("gcc", "as", "ld", REFJS_CORE="compiled") == compiled
 
 
 def test_clone_without_symlinks_builds_complete_packages(

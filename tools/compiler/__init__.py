@@ -1,0 +1,1 @@
+"""The settings and the plugin with which ``setup.py`` runs mypyc."""
