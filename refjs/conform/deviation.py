@@ -9,12 +9,12 @@ from typing import final
 import msgspec
 
 from refjs.conform.clusters.actions import ClusterTrace
-from refjs.conform.control_counts import Counts
 from refjs.conform.language.imitation import Imitation
 from refjs.conform.language.matching import Json
 from refjs.conform.language.vector import Vector
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.trace import Step, Trace
+from refjs.search.confirmation import Counts
 
 
 @unique

@@ -18,8 +18,8 @@ from refjs.libraries.reports import ClientReport
 from refjs.libraries.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
 from refjs.libraries.session import Limits
 from refjs.libraries.suite import Suite
+from refjs.search.budget import Budget
 from refjs.server.machine.descriptors import raise_open_file_limit
-from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
 from refjs.support.terminal import Progress
 from refjs.support.vocabulary import STANDARD_OUTPUT, write_json

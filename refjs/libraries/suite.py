@@ -22,7 +22,7 @@ from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, S
 from refjs.libraries.scenarios import Scenario, SuiteError
 from refjs.libraries.servers import start_server_processes, start_test_server
 from refjs.libraries.session import NO_FRAME, Control, Limits, Session
-from refjs.support.budget import Budget
+from refjs.search.budget import Budget
 
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""

@@ -18,8 +18,8 @@ from refjs.observation.stalls import STALL_AFTER
 from refjs.programs.findings import Finding, Findings
 from refjs.programs.plan import FaultKind, Level, load_program_plan
 from refjs.programs.search import SHRUNK_MAX, ProgramSearch
+from refjs.search.budget import Budget
 from refjs.support.bad_input import BadInputError
-from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
 from refjs.support.headline import print_headline
 from refjs.support.processes.pool import sigterm_as_interrupt

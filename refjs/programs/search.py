@@ -21,8 +21,8 @@ from refjs.programs.findings import Finding, Findings
 from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
 from refjs.programs.results import COMMAND
 from refjs.programs.runner import ProgramRun, TimeLimit, run_program
+from refjs.search.budget import Budget
 from refjs.support.bad_input import BadInputError
-from refjs.support.budget import Budget
 from refjs.support.terminal import Progress
 from refjs.support.verdict_kind import Kind
 

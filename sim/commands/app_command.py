@@ -12,8 +12,8 @@ import msgspec
 from rich.text import Text
 
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
+from refjs.search.budget import Budget
 from refjs.support.bad_input import BadInputError
-from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
 from refjs.support.headline import print_headline
 from refjs.support.terminal import Progress, escape_control_chars, make_console

@@ -16,7 +16,7 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.units import SECOND
-from refjs.support.budget import Budget
+from refjs.search.budget import Budget
 from refjs.support.exit_codes import Exit
 from refjs.support.headline import COLORS, print_headline
 from refjs.support.processes.pool import defer_signals, sigterm_as_interrupt

@@ -14,8 +14,8 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.rng import Rng
+from refjs.search.budget import Budget
 from refjs.support.bad_input import BadInputError
-from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
 from refjs.support.headline import COLORS, print_headline
 from refjs.support.processes.pool import sigterm_as_interrupt

@@ -14,7 +14,7 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import COMMANDS, main
-from refjs.support.budget import Budget
+from refjs.search.budget import Budget
 from tools.tidy import ROOT
 
 FORMER: Final = {"--first", "--against", "--url", "--restarts", "--nats-server", "--as", "--profile", "--minutes"}

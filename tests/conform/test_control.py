@@ -12,7 +12,6 @@ from typing import Any, Final, TypeAlias
 
 import pytest
 
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Causes
@@ -26,6 +25,7 @@ from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, profile
+from refjs.search.confirmation import Counts, Side
 from tests.support import toolchains
 from tools.tidy import ROOT
 

@@ -16,7 +16,6 @@ from refjs.conform.clusters.actions import ClusterTrace, Layout, Verb, cluster_t
 from refjs.conform.clusters.lanes import play_lanes
 from refjs.conform.clusters.servers import Cores
 from refjs.conform.clusters.views import UNAVAILABLE
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.degraded import STATES, draw_lane
 from refjs.conform.hunting import degraded
@@ -26,6 +25,7 @@ from refjs.conform.language.matching import Json
 from refjs.conform.reports import scripts
 from refjs.conform.reports.summary import describe_failure
 from refjs.core.types.profile import DEFAULT
+from refjs.search.confirmation import Counts, Side
 from tests.search.bug_yield import start_command
 
 LANES: Final = {

@@ -18,7 +18,6 @@ from msgspec.structs import replace
 
 from refjs.cli.main import main
 from refjs.conform import corpus
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.known_differences import load_known_differences
@@ -38,6 +37,7 @@ from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Disrupt, FormCluster, Operate, Request, Trace
 from refjs.core.types.profile import DEFAULT
+from refjs.search.confirmation import Counts, Side
 from refjs.testing import InProcessServer
 from tests.conform.foreign import HARMFUL, Proxy
 from tests.conform.helpers import disguised, failure_of

@@ -23,7 +23,7 @@ from refjs.libraries.record import FailedError, Harm, ReportedError
 from refjs.libraries.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
 from refjs.libraries.session import Limits
 from refjs.libraries.suite import Suite
-from refjs.support.budget import Budget
+from refjs.search.budget import Budget
 from tests.support.toolchains import build_driver
 from tests.support.waiting import until
 from tools.client_findings import CLIENTS

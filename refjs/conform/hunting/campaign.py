@@ -14,7 +14,7 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace, TraceError
-from refjs.support.budget import Budget
+from refjs.search.budget import Budget
 from refjs.support.input_files import read_input_file
 from refjs.support.terminal import Progress
 

@@ -12,7 +12,7 @@ from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.shrink import shrink_finding_trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
-from refjs.support.budget import Budget
+from refjs.search.budget import Budget
 
 _Key = TypeVar("_Key")
 

@@ -8,7 +8,6 @@ from contextlib import closing, suppress
 from functools import partial
 
 from refjs.conform.connections.link import TargetError
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.fatal import bisect_to_fatal_trace
 from refjs.conform.hunting.on_clusters import ClusterCrashError
@@ -16,6 +15,7 @@ from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.traces.trace import Trace
+from refjs.search.confirmation import Counts, Side
 
 
 def find_crash_log(command: str, traces: Sequence[Trace], is_over: Callable[[], bool] = lambda: False) -> str | None:

@@ -23,7 +23,6 @@ from refjs.conform.clusters.lanes import play_lanes
 from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import ADVISORIES, UNAVAILABLE, Probe, get_nested_field
 from refjs.conform.connections.link import TargetError
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.degraded import STATES, State, draw_lane
 from refjs.conform.hunting.on_clusters import ClusterCrashError
@@ -31,6 +30,7 @@ from refjs.conform.language.differences import diff_message_parts, exact_pattern
 from refjs.conform.language.matching import Json
 from refjs.conform.reports import failures
 from refjs.core.types.profile import DEFAULT
+from refjs.search.confirmation import Counts, Side
 
 Lanes: TypeAlias = Sequence[Sequence[Action]]
 Play: TypeAlias = Callable[[Layout, Lanes], list[list[Json]]]

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple, TypeAlias, final
 from msgspec.structs import replace
 
 from refjs.conform.connections.link import TargetError
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, play_without_comparing, require_server_responsive
 from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
@@ -20,6 +19,7 @@ from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.hunting.symptoms import features_of_steps
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.trace import Restart, Trace, is_server_config_step
+from refjs.search.confirmation import Counts, Side
 
 _PACE: Final = 3
 _SETTLE: Final = 40

@@ -22,7 +22,6 @@ from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
 from refjs.conform.connections.link import TargetError
 from refjs.conform.connections.redaction import Secrets
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
@@ -44,6 +43,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import Finding
 from refjs.core.types.profile import profile
+from refjs.search.confirmation import Counts, Side
 from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import format_exit_codes

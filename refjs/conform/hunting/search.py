@@ -15,7 +15,6 @@ from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.connections.link import TargetError
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.cluster_crashes import examine_crash
@@ -35,6 +34,7 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, setups_of
 from refjs.core.types.profile import profile
+from refjs.search.confirmation import Counts, Side
 from refjs.support.internal_error import InternalError
 
 _ERRORS: Final = 20

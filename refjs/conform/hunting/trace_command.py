@@ -28,8 +28,8 @@ from refjs.conform.owned import OwnedServer
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts
+from refjs.search.budget import Budget
 from refjs.support import vocabulary
-from refjs.support.budget import Budget
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import Progress, escape_control_chars

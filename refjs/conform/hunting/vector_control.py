@@ -9,7 +9,6 @@ from typing import TypeAlias, final
 
 from msgspec import structs
 
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.reports import failures
@@ -17,6 +16,7 @@ from refjs.conform.running.interpreter import step_index_from_location
 from refjs.conform.running.run import AS_CONTROL, BY_CHANCE, NOT_ON_CONTROL, Outcome, Report, Verdict
 from refjs.conform.traces.builder import Case
 from refjs.core.lazy_dataclass import dataclass
+from refjs.search.confirmation import Counts, Side
 
 RunVectors: TypeAlias = Callable[[Sequence[Entry]], Report]
 

@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from refjs.conform.control_counts import Counts, Side
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, serialize_without_times
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import Finding
 from refjs.core.types.profile import DEFAULT
+from refjs.search.confirmation import Counts, Side
 
 _ABSENT: Final = "absent"
 

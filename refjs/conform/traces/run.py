@@ -10,7 +10,6 @@ import msgspec
 
 from refjs.conform.connections.inprocess import EPOCH, BrokerLink
 from refjs.conform.connections.link import TargetError
-from refjs.conform.control_counts import Counts
 from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
@@ -23,6 +22,7 @@ from refjs.core.engine.turn import DEFAULT_LIMITS, TurnLimits
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MILLISECOND, Nanos
+from refjs.search.confirmation import Counts
 
 TOLERANCE: Final = 120
 """The maximum allowed difference, in ms, between the times of the same event on two servers."""

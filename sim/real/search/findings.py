@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec.structs import replace
 
-from refjs.conform.control_counts import Counts, Side
+from refjs.search.confirmation import Counts, Side
 from sim.checkers.verdict import Kind
 from sim.plans.actions import AddConsumer, AddStream
 from sim.plans.plan import Plan
