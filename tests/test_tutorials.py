@@ -69,7 +69,9 @@ def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
 @pytest.mark.long
 def test_the_python_example_runs(tmp_path: Path) -> None:
     """The program that runs a simulation from Python prints the verdict ``ok``."""
-    assert run(["-c", blocks(PLANS, "python", "Write your own scenario")[-1]], tmp_path).startswith("ok ")
+    plain, with_process = blocks(PLANS, "python", "Write your own scenario")[-2:]
+    assert run(["-c", plain], tmp_path).startswith("ok ")
+    assert re.fullmatch(r"[1-9]\d* seconds without a leader\n", run(["-c", with_process], tmp_path))
 
 
 @pytest.mark.long

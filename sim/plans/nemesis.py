@@ -13,7 +13,6 @@ from sim.histories.history import History
 from sim.histories.records import Quieted
 from sim.plans.plan import BadPlanError, Plan
 from sim.world.network import Network
-from sim.world.processes import Environment
 from sim.world.settings import AccountSettings
 from sim.world.world import World
 
@@ -24,15 +23,15 @@ __all__ = ["Deployment", "Nemesis"]
 class Nemesis:
     """Runs each fault of a plan as a SimPy process."""
 
-    __slots__ = ("_context", "_environment", "_heal")
+    __slots__ = ("_context", "_heal", "_world")
 
     def __init__(self, world: World, network: Network, history: History, deployment: Deployment) -> None:
         step_ns = min(host.step_ns for host in deployment.hosts)
         self._context = FaultContext(
             world, network, history, deployment, world.stream("nemesis"), network.weather, step_ns
         )
-        self._environment = Environment(world)
-        self._heal = self._environment.event()
+        self._world = world
+        self._heal = self._world.event()
 
     def schedule_faults(self, plan: Plan) -> None:
         """Schedule the plan's faults, or raise ``BadPlanError`` if the deployment does not support one of them."""
@@ -43,24 +42,24 @@ class Nemesis:
         if any(fault.needs_accounts() for fault in plan.faults):
             for host in deployment.hosts:
                 deployment.configure(host.name, AccountSettings())
-        self._environment.process(self._run_plan(plan))
+        self._world.process(self._run_plan(plan))
 
     def _run_plan(self, plan: Plan) -> ProcessGenerator:
-        faults = [self._environment.process(self._inject_and_heal_fault(fault)) for fault in plan.faults]
-        yield self._environment.timeout(plan.heal_ms * MILLISECOND)
+        faults = [self._world.process(self._inject_and_heal_fault(fault)) for fault in plan.faults]
+        yield self._world.timeout(plan.heal_ms * MILLISECOND)
         self._heal.succeed()
-        yield self._environment.all_of(faults)
+        yield self._world.all_of(faults)
         self._context.is_over = True
         for host in self._context.deployment.hosts:
             self._context.start(host)
         while self._context.owed:
             self._context.owed[0]()
-        self._context.history.add(Quieted(self._context.world.now))
+        self._context.history.add(Quieted(self._world.now))
 
     def _inject_and_heal_fault(self, fault: Fault) -> ProcessGenerator:
         """Inject a fault at its start time, and heal it when it expires or the fault phase ends."""
-        yield self._environment.timeout(fault.at_ms * MILLISECOND) | self._heal
+        yield self._world.timeout(fault.at_ms * MILLISECOND) | self._heal
         if not self._heal.triggered:
             heal = fault.inject(self._context)
-            yield self._environment.timeout(fault.lasting_ms * MILLISECOND) | self._heal
+            yield self._world.timeout(fault.lasting_ms * MILLISECOND) | self._heal
             heal()

@@ -12,6 +12,7 @@ from time import process_time
 from typing import Final, Protocol, TypeAlias, final
 
 import msgspec
+from simpy.events import ProcessGenerator
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
@@ -70,6 +71,7 @@ class Cluster(Deployment, Protocol):
 
 Deploy: TypeAlias = Callable[[World, Network, History, Setup, tuple[Action, ...]], Cluster]
 Guest: TypeAlias = Callable[[World, History, Cluster, Plan], AbstractContextManager[None]]
+Process: TypeAlias = Callable[[World, Cluster], ProcessGenerator]
 Planner: TypeAlias = Callable[[Rng, tuple[str, ...]], Plan]
 
 
@@ -87,6 +89,8 @@ class Scenario:
     properties: tuple[str, ...] = tuple(PROPERTY_IDS)
     checkers: tuple[CustomChecker, ...] = ()
     """Additional checkers for this scenario, which run after the built-in checkers."""
+    processes: tuple[Process, ...] = field(default=(), kw_only=True)
+    """Additional SimPy processes, which start with each run."""
     only_of_groups: frozenset[str] = frozenset()
     """The properties that are not checked if the plan has only one server."""
     within: Callable[[], AbstractContextManager[None]] = nullcontext
@@ -254,6 +258,8 @@ def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan
     history.add(Began(scenario.name, world.seed, *cast, plan=plan.as_data(), tags=plan.tags()))
     Nemesis(world, network, history, cluster).schedule_faults(plan)
     cluster.start()
+    for process in scenario.processes:
+        world.process(process(world, cluster))
     end = plan.end_ms * MILLISECOND
     with nullcontext() if scenario.guest is None else scenario.guest(world, history, cluster, plan):
         world.run_until(max(end - DRAIN_NS, plan.heal_ms * MILLISECOND + 1))

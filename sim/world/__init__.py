@@ -1,6 +1,6 @@
 """The simulated environment: time, randomness, network, disks, clocks and server processes.
 
-- ``world`` provides simulated time and seeded randomness.
+- ``world`` is the SimPy environment, with seeded randomness.
 - ``topology`` describes the links between endpoints.
 - ``network`` carries packets, and ``tcp`` carries connections.
 - ``disk`` simulates a disk that loses unsynced writes when the power fails.

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from simpy.events import ProcessGenerator
 
 from refjs.core.types.units import SECOND, Nanos
+from sim import SCENARIOS, Plan, Setup, run
+from sim.faults import Kill
+from sim.scenarios.scenario import Cluster
 from sim.world.processes import Environment
 from sim.world.world import World
 
@@ -42,3 +47,27 @@ def test_exception_in_a_process_ends_the_run() -> None:
     with pytest.raises(LookupError, match="no such server"):
         world.run_until(SECOND)
     assert world.now == 7
+
+
+def test_process_of_a_scenario_sees_the_servers_and_can_fail_the_run() -> None:
+    """The process runs beside the plan's faults, and its assertion is reported with its place."""
+
+    def require_all_running(env: World, cluster: Cluster) -> ProcessGenerator:
+        while True:
+            yield env.timeout(0.3e9)
+            assert [host.life for host in cluster.hosts] == ["running"] * 3
+
+    scenario = replace(SCENARIOS["leader_crash"], processes=(require_all_running,))
+    done = run(scenario, 1, Plan(2_000, 3_000, (Kill(1_000, 500, "n1"),), (), Setup()))
+
+    assert (done.result.kind, done.simulated_ns) == ("safety", 1_200_000_000)
+    assert "in require_all_running" in str(done.result)
+
+
+def test_simpy_runs_the_events_of_the_simulator() -> None:
+    """SimPy's own loop advances a run, so the simulator has no queue beside it."""
+    world, seen = World(1), list[Nanos]()
+    world.after(5, lambda: seen.append(world.now))
+    world.run(until=SECOND)
+
+    assert (seen, world.now) == ([5], SECOND)
