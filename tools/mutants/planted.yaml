@@ -3,7 +3,7 @@
 - name: a restart forgets the last message ID
   story: After a restart or snapshot, Nats-Expected-Last-Msg-Id is compared with an empty ID.
   module: refjs.core.stream.snapshot
-  function: _read_head
+  function: read_stream_head
   sound: stream.last_msg_id = reader.blob()
   faulty: reader.blob()
 - name: snapshot chunks are joined in arrival order

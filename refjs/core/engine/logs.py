@@ -232,8 +232,8 @@ class LocalLogs(Logs):
     def open_standalone_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         """Open the standalone metadata log, and return the log and its recovered entries."""
         from refjs.core.replica.metadata_entries import MetadataCodec, read_assignments
+        from refjs.core.replica.store_opening import open_standalone_meta_log
         from refjs.core.storage.log import DurableLog
-        from refjs.core.storage.store_format import open_standalone_meta_log
 
         self._repair_metadata_log()
         file, cipher = open_standalone_meta_log(self.disk, self._keys)  # A repaired log may still need the current key.
@@ -251,7 +251,7 @@ class LocalLogs(Logs):
     def _repair_metadata_log(self) -> None:
         """Repair the metadata log if it is damaged or missing (CFG-JS-011, CFG-JS-012)."""
         from refjs.core.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
-        from refjs.core.storage.store_format import has_standalone_meta_log, open_standalone_meta_log
+        from refjs.core.replica.store_opening import has_standalone_meta_log, open_standalone_meta_log
 
         disk, keys = self.disk, self._keys
         if not has_standalone_meta_log(disk):

@@ -287,8 +287,6 @@ class DiskStore(Store):
         except CorruptData as error:
             found.damage = f"{self.wal.name}: {error}"
         self._recover_hard_state(found)
-        if not found.damage and self.wal.migrate_format(recovery):
-            self._past.delete_old_logs(keep=1)
         if not found.fresh and recovery.missing:
             found.damage = f"{self.wal.name}: the file is missing"
         keeps_nothing = not found.entries and found.snapshot is None and not found.damage

@@ -25,6 +25,7 @@ from refjs.core.replica.metadata_entries import (
 )
 from refjs.core.replica.metadata_salvage import UNASSIGNED, UNIDENTIFIED, SalvagedLog
 from refjs.core.replica.replica import Replica
+from refjs.core.replica.store_opening import read_old_segment_checkpoint
 from refjs.core.replica.stream_bodies import MARK, StreamBodies
 from refjs.core.replica.stream_files import KEPT, UNFINISHED
 from refjs.core.storage.body_store import LostBodyError
@@ -223,7 +224,7 @@ class MetadataRepair:
         """Return the directory with the current copy of each group. A copy under the current key is preferred."""
         chosen: dict[str, str] = {}
         for directory, files in self._directories.items():
-            is_preferred = directory.partition("~")[2] == self._keys.current and not directory.endswith(".log")
+            is_preferred = directory.partition("~")[2] == self._keys.current
             if (
                 UNFINISHED not in files
                 and KEPT not in files
@@ -243,8 +244,6 @@ class MetadataRepair:
     def _read_assignment_from_log(self, directory: str, known: AssignStream | None) -> AssignStream | None:
         """Return the assignment that a stream's own log records, or None if it has none or ``known`` is newer."""
         group, _, key = directory.partition("~")
-        if directory.endswith(".log"):
-            raise _UnknownStreamError("it has the file format of an early version")
         if key != self._keys.current and key not in self._keys.former:
             raise _UnknownStreamError("it is encrypted with a key that is not configured")
         segments = Segments(ReadOnlyDisk(self._disk), _STREAMS + directory, self._keys.cipher(key, group))
@@ -275,7 +274,7 @@ class MetadataRepair:
             if _group_name_of_directory(directory) in self._deleted:
                 for name in disk.list(_STREAMS + directory):
                     disk.remove(name)
-            elif _group_name_of_directory(directory) in self._superseded and not directory.endswith(".log"):
+            elif _group_name_of_directory(directory) in self._superseded:
                 disk.replace(f"{_STREAMS}{directory}/{KEPT}", b"1")
         self._write_unidentified_stream_list()
         copy = f"; the old file is kept as {self._back_up_damaged_log()}" if log.problem or log.is_torn else ""
@@ -304,19 +303,19 @@ class MetadataRepair:
 
 
 def _list_directories(disk: Disk) -> dict[str, list[str]]:
-    """Return the streams' directories below ``streams/``, each with its files. An early format has one file instead."""
+    """Return the streams' directories below ``streams/``, each with its files."""
     directories: dict[str, list[str]] = {}
     for name in disk.list(_STREAMS):
         account, _, rest = name.removeprefix(_STREAMS).partition("/")
         stream, _, file = rest.partition("/")
         # In a cluster, an account named "streams" has other directories here.
-        if "-" in stream.partition("~")[0] and (file or stream.endswith(".log")):
+        if "-" in stream.partition("~")[0] and file:
             directories.setdefault(f"{account}/{stream}", []).append(file)
     return directories
 
 
 def _group_name_of_directory(directory: str) -> str:
-    return directory.removesuffix(".log").partition("~")[0]
+    return directory.partition("~")[0]
 
 
 def _read_latest_stream_config(segments: Segments) -> tuple[Adopt | None, int, bool]:
@@ -324,7 +323,7 @@ def _read_latest_stream_config(segments: Segments) -> tuple[Adopt | None, int, b
 
     The configuration is None if the stream's creation never reached the disk.
     """
-    opened, created = segments.open(), 0
+    opened, created = segments.open(read_old_segment_checkpoint), 0
     latest: Adopt | None = None
     if opened.checkpoint:
         replica = Replica.from_index_checkpoint(opened.checkpoint, DEFAULT, StreamBodies(segments))

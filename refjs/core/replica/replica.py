@@ -39,6 +39,7 @@ from refjs.core.replica.outcomes import (
     PublishOutcomes,
     Unfinished,
 )
+from refjs.core.replica.store_opening import read_old_replica_checkpoint
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.storage.codec import CorruptData, Reader, Writer, digest
 from refjs.core.stream import paging
@@ -89,7 +90,6 @@ from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_in
 from refjs.core.types.units import Nanos, Seq, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
-_INDEX_VERSION_OF_0_3_0: Final = 3
 
 
 def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes], subjects: bytes) -> bytes:
@@ -138,7 +138,7 @@ class Replica:
         self.is_emptied = False
         """Whether a purge has emptied the stream since the log was last flushed, even if new messages followed."""
         self.applies_format_5 = False
-        """Whether the entries being applied were logged in store format 5 or earlier (``storage.store_format``).
+        """Whether the entries being applied were logged in store format 5 or earlier (``migration.old_entries``).
 
         Two rules of those versions have no rules level. Retention ignored the consumers of a subject with an empty
         token, and a schedule reformatted the headers of its message.
@@ -704,14 +704,15 @@ class Replica:
         version = reader.u64()
         if not 1 <= version <= _INDEX_VERSION:
             raise CorruptData(f"unsupported index version {version} (the newest supported is {_INDEX_VERSION})")
+        if version < _INDEX_VERSION:
+            translated = read_old_replica_checkpoint(data, profile, body_store)
+            replica = cls.from_index_checkpoint(translated, profile, body_store)
+            for consumer in replica.consumers.values():
+                if not consumer.filters:  # It was not told of the messages whose subject has an empty token.
+                    replica.reconcile_consumer(consumer)
+            return replica
         revision, restoring = reader.u64(), reader.read_bool()
-        stream = read_stream_checkpoint(reader, profile, body_store, version=version)
-        replica = cls._of(revision, stream, reader, restoring=restoring)
-        for consumer in replica.consumers.values():
-            # Up to 0.3.0, such a consumer was not told of the messages whose subject has an empty token.
-            if version <= _INDEX_VERSION_OF_0_3_0 and not consumer.filters:
-                replica.reconcile_consumer(consumer)
-        return replica
+        return cls._of(revision, read_stream_checkpoint(reader, profile, body_store), reader, restoring=restoring)
 
     def copy_to_body_store(self, body_store: BodyStore) -> tuple[Replica, list[str]]:
         """Copy the replica to ``body_store``. Return the copy and an error text for each unreadable message."""

@@ -1,8 +1,8 @@
 """The directory of a stream on a standalone server. The directory name identifies the encryption key, if any.
 
-A stream that was written by an earlier release or with a previous encryption key is copied to a new directory. While a
-stream's directory is being copied or removed, it contains an "unfinished" marker file and its contents are ignored. A
-directory without the "unfinished" marker is never removed before its contents have been read.
+A stream that was written with a previous encryption key is copied to a new directory. While a stream's directory is
+being copied or removed, it contains an "unfinished" marker file and its contents are ignored. A directory without the
+"unfinished" marker is never removed before its contents have been read.
 """
 
 from __future__ import annotations
@@ -11,12 +11,10 @@ from collections.abc import Callable, Container
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.stream_log import StreamLog
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, Unreadable
-from refjs.core.storage.log import DurableLog
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.profile import Profile
 
@@ -53,9 +51,7 @@ class StreamFiles:
         if not self._has_complete_copy(self._keys.current):
             for key in self._keys.former:
                 if self._has_complete_copy(key):
-                    return self._migrate_from_old_key(key, config, profile)
-            if self._disk.read_part(self._legacy_file_name(), 0, 1):
-                return self._migrate_legacy_file(config, profile)
+                    return self._copy_from_old_key(key, config, profile)
             self._check_for_unknown_key(encrypted)
         else:
             self._remove_old_directories()
@@ -92,14 +88,11 @@ class StreamFiles:
     def _directory_for_key(self, key: str) -> str:
         return f"streams/{self._assignment.group}" + (f"~{key}" if key else "")
 
-    def _legacy_file_name(self) -> str:
-        return f"streams/{self._assignment.group}.log"
-
     def _open_log(self, key: str) -> StreamLog:
         cipher = self._keys.cipher(key, self._assignment.group)
         return StreamLog(self._disk, self._directory_for_key(key), self._called, cipher)
 
-    def _migrate_from_old_key(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
+    def _copy_from_old_key(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
         """Copy the stream from the directory of a previous key, or from its unencrypted directory."""
         former = self._open_log(key)
         former.open(config, self._assignment.timestamp, profile, self._latest)
@@ -108,18 +101,6 @@ class StreamFiles:
             self._disk.replace(f"{self._directory_for_key(key)}/{KEPT}", b"1")
         self._finish_copy(log)
         self._remove_old_directories()
-        return log
-
-    def _migrate_legacy_file(self, config: StreamConfig, profile: Profile) -> StreamLog:
-        """Migrate the stream from the single-file format of earlier versions."""
-        old = self._legacy_file_name()
-        former, held = DurableLog.open(self._disk, old, GroupCodec())
-        log = self._create_empty_log(config, profile)
-        log.import_legacy_entries(held, former.damage)
-        self._finish_copy(log)
-        if former.damage is not None:
-            self._disk.replace(f"{old}.damaged", self._disk.read(old))
-        self._disk.remove(old)
         return log
 
     def _create_empty_log(self, config: StreamConfig, profile: Profile) -> StreamLog:

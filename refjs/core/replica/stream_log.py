@@ -34,16 +34,15 @@ from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.reclaim import Reclaimer, has_room_to_compress
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.segment_replay import SegmentReplay, set_entry_location
+from refjs.core.replica.store_opening import is_migrated_from_format_5, read_old_segment_checkpoint
 from refjs.core.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
-from refjs.core.storage.records import Damage
 from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.storage.segments import ALL, Segments
-from refjs.core.storage.store_format import is_migrated_from_format_5
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import Expire, Fire, MessageLost, Publish, Purge
@@ -192,9 +191,9 @@ class StreamLog(Log[GroupEntry]):
 
         ``latest`` is the stream's assignment after its last update. It is used only if the log is damaged.
         """
-        found = self._segments.open()
-        self.is_new = found.is_new
-        if found.format_5_end and not is_migrated_from_format_5(self._segments.disk):
+        found = self._segments.open(read_old_segment_checkpoint)
+        self.is_new, is_old = found.is_new, found.format_5_end > 0
+        if is_old and not is_migrated_from_format_5(self._segments.disk):
             found.format_5_end = 0  # Version 0.4.0 has replayed and continued the segment with its own rules.
         self._checkpoint_index, self._fallback_index = found.first_index, found.fallback_index
         self.replica = Replica(config, created, profile, self.body_store)
@@ -216,9 +215,8 @@ class StreamLog(Log[GroupEntry]):
             )
         if lost:
             self._queue_log_message(Level.ERROR, lost)
-        # A segment of an earlier format is not continued, because it has other rules or unsalted checksums.
         is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or is_replay_damaged or lost
-        if is_damaged or found.format_5_end or not self._segments.salt:
+        if is_damaged or is_old:  # A segment of an earlier format is not continued, because it has other rules.
             self.checkpoint()
         if erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
             finish(self._erase_deleted_messages(erased))
@@ -245,22 +243,6 @@ class StreamLog(Log[GroupEntry]):
                 self._queue_log_message(Level.ERROR, f"{what}; {_describe_sequences(lost)} lost")
         self.replica.terminated.clear()
         return is_any
-
-    def import_legacy_entries(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
-        """Import the readable entries of a log in the old single-file format into this new log."""
-        self.is_new = False
-        self.replica.applies_format_5 = True
-        for index, entry in entries:
-            self.replica.apply(entry)
-            paging.make_room(self.replica.stream.store)
-            self._segments.next_index = index + 1
-        self.replica.applies_format_5 = False
-        self.replica.terminated.clear()
-        if damage is not None:
-            self._queue_log_message(
-                Level.ERROR, f"{damage}; all messages from {self.replica.stream.store.last_seq + 1} are lost"
-            )
-        self.checkpoint()
 
     def copy_from(self, former: StreamLog) -> bool:
         """Copy the state and messages of ``former`` into this new log. Return whether every message was readable."""

@@ -155,6 +155,11 @@ class Reader:
         self._data = data
         self._at = at
 
+    @property
+    def offset(self) -> int:
+        """The position of the next byte to read."""
+        return self._at
+
     def u64(self) -> int:
         """Read an unsigned number."""
         data, at = self._data, self._at

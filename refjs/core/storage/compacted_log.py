@@ -62,9 +62,9 @@ class CompactedLog:
             total, own = total - freed, own - (freed if oldest.name == file else 0)
             self._delete_retained_file(file)
 
-    def delete_old_logs(self, keep: int = 0) -> None:
-        """Delete all old log files except for the newest ``keep``."""
-        for name in list(self._kept)[: max(len(self._kept) - keep, 0)]:
+    def delete_old_logs(self) -> None:
+        """Delete all old log files."""
+        for name in list(self._kept):
             self._delete_retained_file(name)
 
     def _delete_retained_file(self, name: str) -> None:

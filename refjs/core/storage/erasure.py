@@ -13,7 +13,6 @@ from typing import Final
 from refjs.core.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
-    UNSALTED,
     encode_record,
     next_intact_record_offset,
     parse_data_length,
@@ -45,7 +44,7 @@ def erase_unused_records_in_range(segments: Segments, number: int, strays: tuple
         if first < begin and at < min(until, begin - base):
             patches.append((at, bytes(min(until, begin - base) - at)))
         at = max(at, begin - base)
-        # An offset that is not the start of a record comes from damage or an earlier format. It selects the whole gap.
+        # An offset that is not the start of a record means that the position is unknown. It selects the whole gap.
         if at < first - base < until and _record_size_at(data, first - base, salt) >= 0:
             at = first - base
         if at <= last - base < until and _record_size_at(data, last - base, salt) >= 0:
@@ -59,9 +58,7 @@ def erase_unused_records_in_range(segments: Segments, number: int, strays: tuple
 
 def _record_size_at(data: bytes, at: int, salt: int) -> int:
     """Return the data size of the record at offset ``at``, or -1 if its frame is damaged."""
-    frame = data[at : at + FRAME_SIZE]
-    size = parse_data_length(frame, salt_at_offset(salt, at))
-    return size if size >= 0 else parse_data_length(frame, UNSALTED)
+    return parse_data_length(data[at : at + FRAME_SIZE], salt_at_offset(salt, at))
 
 
 def _find_record_end(data: bytes, at: int, limit: int, salt: int) -> int:

@@ -38,7 +38,7 @@ class HeadroomDisk:
     """
 
     def __init__(self, disk: Disk) -> None:
-        self._disk = disk
+        self.inner = disk
         self._space: Callable[[], tuple[int, int] | None] | None = getattr(disk, "space", None)
         self.is_measured = self._space is not None
         self.free = _UNLIMITED
@@ -97,7 +97,7 @@ class HeadroomDisk:
     @property
     def disk_for_writes(self) -> Disk:
         """The disk that logs write to. Writes need no tracking if the disk cannot report its free space."""
-        return self if self.is_measured else self._disk
+        return self if self.is_measured else self.inner
 
     @property
     def free_bytes_including_reserve(self) -> int:
@@ -138,7 +138,7 @@ class HeadroomDisk:
                 from hashlib import shake_128  # noqa: PLC0415 - rarely needed
 
                 # Zeros would take no space on a file system that compresses.
-                self._disk.append(RESERVE, shake_128(b"%d" % self._reserve).digest(size))
+                self.inner.append(RESERVE, shake_128(b"%d" % self._reserve).digest(size))
                 self._reserve += size
             self._is_over_quota = self._is_over_quota and self._reserve < self._reserve_max
         except DiskFull:
@@ -149,10 +149,10 @@ class HeadroomDisk:
     def _reserve_file_size(self) -> int:
         if self._reserve < 0:
             try:
-                self._reserve = len(self._disk.read(RESERVE))
+                self._reserve = len(self.inner.read(RESERVE))
             except (NotAllowed, Unreadable):  # The file holds no data, so it can be written again.
                 self._reserve = 0
-                self._disk.remove(RESERVE)
+                self.inner.remove(RESERVE)
         return self._reserve
 
     def _release_reserve_for_write(self, size: int, error: DiskFull) -> None:
@@ -164,7 +164,7 @@ class HeadroomDisk:
             raise error
         # Only a part is given up, because the program that filled the disk would take the rest.
         self._reserve = max(0, self._reserve - max(0, size - self.free) - _BLOCKS)
-        self._disk.truncate(RESERVE, self._reserve)
+        self.inner.truncate(RESERVE, self._reserve)
 
     # -- the Disk interface -------------------------------------------------------------------------------------
 
@@ -172,7 +172,7 @@ class HeadroomDisk:
         """Append ``data`` to the file ``name``, and create the file if it does not exist."""
         while True:
             try:
-                self._disk.append(name, data)
+                self.inner.append(name, data)
                 break
             except DiskFull as error:
                 self._release_reserve_for_write(len(data), error)
@@ -184,7 +184,7 @@ class HeadroomDisk:
         """Atomically replace the contents of the file ``name`` with ``data``."""
         while True:
             try:
-                self._disk.replace(name, data)
+                self.inner.replace(name, data)
                 break
             except DiskFull as error:
                 self._release_reserve_for_write(len(data), error)
@@ -194,7 +194,7 @@ class HeadroomDisk:
         """Overwrite the bytes at offset ``at`` in the file ``name``, which needs space on a copy-on-write disk."""
         while True:
             try:
-                self._disk.overwrite(name, at, data)
+                self.inner.overwrite(name, at, data)
                 break
             except DiskFull as error:
                 self._release_reserve_for_write(len(data), error)
@@ -203,36 +203,36 @@ class HeadroomDisk:
         """Create ``other`` as a hard link to ``name``."""
         while True:
             try:
-                self._disk.link(name, other)
+                self.inner.link(name, other)
                 break
             except DiskFull as error:
                 self._release_reserve_for_write(0, error)
 
     def read(self, name: str) -> bytes:
         """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
-        return self._disk.read(name)
+        return self.inner.read(name)
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Return up to ``size`` bytes of the file ``name``, starting at offset ``at``."""
-        return self._disk.read_part(name, at, size)
+        return self.inner.read_part(name, at, size)
 
     def sync_now(self) -> None:
         """Make all earlier writes durable before returning."""
-        self._disk.sync_now()
+        self.inner.sync_now()
 
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""
-        self._disk.truncate(name, size)
+        self.inner.truncate(name, size)
 
     def remove(self, name: str) -> None:
         """Remove the file ``name`` if it exists."""
-        self._disk.remove(name)
+        self.inner.remove(name)
         if self.is_low:
             self.refresh_free_space()
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""
-        return self._disk.list(prefix)
+        return self.inner.list(prefix)
 
 
 def as_headroom_disk(disk: Disk) -> HeadroomDisk:

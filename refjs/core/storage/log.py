@@ -211,7 +211,6 @@ class DurableLog(Log[E]):
         """Open the log in the file ``name``. Return the log and the (index, entry) pairs after its snapshot."""
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
-        wal.migrate_format(recovery)
         log = DurableLog(disk, wal, codec)
         log.torn_bytes, log.snapshot, log.repaired = recovery.torn_bytes, recovery.checkpoint, recovery.repaired
         entries: list[tuple[int, E]] = []

@@ -8,11 +8,9 @@ from typing import Final, final
 from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
 from refjs.core.storage.records import (
-    BAD_FRAME,
     FRAME_SIZE,
     OVERHEAD,
     TORN,
-    UNSALTED,
     parse_data_length,
     parse_record,
     read_intact_record,
@@ -46,8 +44,7 @@ class ReadCache:
     def read_record(self, number: int, at: int, salt: int, end: int = NO_END) -> tuple[int, bytes]:
         """Return the number and the data of the record at offset ``at``. Raise ``LostBodyError`` if it is damaged.
 
-        No bytes from offset ``end`` onwards are cached. A record from store formats 1 to 4 is accepted without the
-        salt. Such records are no longer written, so a misdirected write cannot produce one.
+        No bytes from offset ``end`` onwards are cached.
         """
         try:
             data, begin = self._read_through_cache(number, at, OVERHEAD, end)
@@ -55,8 +52,6 @@ class ReadCache:
             if intact is not None:
                 return intact
             found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
-            if found.size == BAD_FRAME:
-                salt, found = UNSALTED, parse_record(data, begin, len(data), UNSALTED)
             if found.size == TORN:  # The record may be complete but longer than the bytes read so far.
                 size = parse_data_length(data[begin : begin + FRAME_SIZE], salt_at_offset(salt, at))
                 data, begin = self._read_through_cache(number, at, max(size, 0) + OVERHEAD, end)

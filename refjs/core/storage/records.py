@@ -4,8 +4,7 @@ A record begins with its length, its number, a checksum of its data, and a check
 data follows the header, and the record ends with a nonzero marker byte.
 
 The checksum of the header is seeded with the file's *salt* plus the record's offset. A record is therefore valid only
-at the position for which it was written, and a misdirected write is detected as damage. Store formats 1 to 4 have no
-salt.
+at the position for which it was written, and a misdirected write is detected as damage.
 
 The record format distinguishes a record that was torn by a crash from a record that was damaged later. A torn write
 leaves a prefix of the appended bytes, possibly followed by zeros. Invalid content that does not look like a torn write
@@ -49,7 +48,7 @@ _CORRECTED_MAX: Final = 80 << 10
 TORN: Final = -1
 BAD_FRAME: Final = -2
 UNSALTED: Final = 0
-"""The salt of a file from store formats 1 to 4, whose records are valid at any position."""
+"""The salt of records that are valid at any position, such as those of a sequence journal."""
 
 
 @final

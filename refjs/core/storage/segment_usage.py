@@ -21,8 +21,6 @@ _SMALL: Final = 1 << 20
 _MERGED_MIN: Final = 3
 _TINY: Final = 16 << 10
 """Segments with fewer bytes in use are merged whatever the size of the other small segments."""
-_FIELDS_BEFORE_6: Final = 7
-"""The maximum number of integers that describe a segment in store formats 1 to 5."""
 _ERASING: Final = 0
 """The number of a pseudo-segment whose presence in a checkpoint means that a secure delete may be unfinished."""
 EVERYTHING: Final = (1, (1 << 64) - 1)
@@ -311,8 +309,6 @@ class SegmentUsage:
             if fields == [_ERASING]:
                 self.is_erasing = True
                 continue
-            if len(fields) <= _FIELDS_BEFORE_6:  # Earlier formats did not record where copies of a message may be.
-                fields += [0] * (_FIELDS_BEFORE_6 - len(fields)) + [*EVERYTHING, *EVERYTHING, *NOTHING]
             use = self._uses[fields[0]] = _Use()
             use.size, use.used, use.is_kept, use.was_dead = fields[1], fields[2], fields[3] == 1, fields[4] == 1
             use.begin, use.salt = fields[5], fields[6]

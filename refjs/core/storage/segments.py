@@ -20,11 +20,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import field
 from itertools import accumulate
 from struct import Struct
-from typing import Final, final
+from typing import Final, TypeAlias, final
 from zlib import crc32
 
 from refjs.core.lazy_dataclass import dataclass
@@ -39,7 +40,6 @@ from refjs.core.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
     TORN,
-    UNSALTED,
     checksum_at,
     encode_record,
     encode_unnumbered_records,
@@ -56,11 +56,11 @@ from refjs.core.storage.segment_names import SegmentNames
 from refjs.core.storage.segment_usage import EVERYTHING, SegmentUsage
 
 VERSION: Final = 3
-"""The format version of a segment file. Since version 3, the checkpoint follows records and ends with its size."""
+"""The format version of a segment file. Earlier versions differ in the checkpoint, and have the same records."""
 ALL: Final = 1 << 60
 """More bytes than any checkpoint has."""
-_SALTED: Final = 2
-"""The first version whose checksums have a salt."""
+_COMPRESSIBLE: Final = 2
+"""The first version whose index pages compression can recognise. It keeps the two copies of a page apart."""
 _MAGIC: Final = b"rjsg"
 # magic, version, encrypted flag, serial, first index, size up to the end of the checkpoint, checkpoint checksum
 _HEADER: Final = Struct("<4sHHQQQI")
@@ -70,6 +70,8 @@ _SIZE: Final = Struct("<Q")
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
 _COMPRESSED_MIN: Final = 16 << 10
 """The size in bytes below which compressing a segment would free too few disk blocks."""
+
+OldCheckpointReader: TypeAlias = Callable[["Segments", int, bytes], bytes | None]
 
 
 @final
@@ -128,8 +130,8 @@ class Segments:
         """The number of the segment that is being written, or 0 if no segment exists yet."""
         self.size = 0
         """The size of the segment that is being written, including buffered data."""
-        self.salt = UNSALTED
-        """The salt of the segment that is being written, which is ``UNSALTED`` if an earlier format began it."""
+        self.salt = 0
+        """The salt of the segment that is being written."""
         self.disk = disk if isinstance(disk, CompressedDisk) else CompressedDisk(disk, cipher)
         self.names = SegmentNames(directory)
         self._directory = directory
@@ -162,13 +164,6 @@ class Segments:
             salt = self._salts[number] = salt_for_file(self.name(number))
         return salt
 
-    def _detect_salt_from_data(self, number: int, data: bytes) -> int:
-        """Return the salt with which the segment file that starts with ``data`` was written."""
-        salt = self._salt_for_segment(number)
-        if _has_intact_header(data):
-            return salt if _HEADER.unpack_from(data)[1] >= _SALTED else UNSALTED
-        return salt if next_intact_record_offset(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
-
     def first_offset_and_salt(self, number: int) -> tuple[int, int]:
         """Return the offset of the first record after a segment's checkpoint, and the salt of the records.
 
@@ -178,23 +173,24 @@ class Segments:
         if begin:
             return begin, salt
         head = self.disk.read_part(self.name(number), 0, HEADER_SIZE)
-        if _has_intact_header(head):
-            return HEADER_SIZE + _HEADER.unpack_from(head)[5], self._detect_salt_from_data(number, head)
-        return HEADER_SIZE, self._detect_salt_from_data(number, self.disk.read(self.name(number)))
+        length: int = _HEADER.unpack_from(head)[5] if _has_intact_header(head) else 0
+        return HEADER_SIZE + length, self._salt_for_segment(number)
 
     # -- opening ------------------------------------------------------------------------------------------------
 
-    def open(self) -> Opened:
+    def open(self, read_old_checkpoint: OldCheckpointReader | None = None) -> Opened:
         """Read the newest checkpoint and all records after it.
 
         If the log was written with a different key, raise ``WrongKey`` without changing any file.
+        ``read_old_checkpoint`` takes the number and the contents of a segment of an earlier version. It returns the
+        decrypted checkpoint in the current encoding, or None if the checkpoint is damaged.
         """
         numbers = self.names.list_segment_numbers(self.disk)
         found = Opened()
         after: list[tuple[int, bytes, int]] = []
         for position, number in reversed(list(enumerate(numbers))):
             data = self.disk.read(self.name(number))
-            begin, problem = self._read_checkpoint(number, data, found)
+            begin, problem = self._read_checkpoint(number, data, found, read_old_checkpoint)
             self.former = numbers[position - 1] if position else 0
             if not problem and self._is_truncated(self.former):
                 problem = f"the checkpoint refers to data in {self.name(self.former)} that was never synced"
@@ -219,7 +215,7 @@ class Segments:
                 self.usage.set_final_size(self.number, self.size)
             self.number, self._file = number, self.name(number)
             self._read_records(number, data, begin, found)
-            if _has_intact_header(data) and _HEADER.unpack_from(data)[1] <= _SALTED:
+            if _has_intact_header(data) and _HEADER.unpack_from(data)[1] < VERSION:
                 found.format_5_end = self.next_index
         found.is_new = not after
         self._uncompressed = dict.fromkeys([number for number in numbers if self.usage.size(number)])
@@ -241,14 +237,14 @@ class Segments:
 
     def _find_checkpoint(self, number: int, data: bytes) -> bytes | None:
         """Return the stored checkpoint of a segment whose header is intact, or None if it fails its checksum."""
-        _, version, _, _, _, length, checksum = _HEADER.unpack_from(data)
+        _, _, _, _, _, length, checksum = _HEADER.unpack_from(data)
         checkpoint = data[HEADER_SIZE : HEADER_SIZE + length]
         if len(checkpoint) < length:
             return None
-        if version == VERSION and length >= _SIZE.size:
+        if length >= _SIZE.size:
             start = length - _SIZE.size - _SIZE.unpack_from(checkpoint, length - _SIZE.size)[0]
             checkpoint = checkpoint[start : -_SIZE.size] if start >= 0 else b""
-        return checkpoint if crc32(checkpoint, self._detect_salt_from_data(number, data)) == checksum else None
+        return checkpoint if crc32(checkpoint, self._salt_for_segment(number)) == checksum else None
 
     def _is_truncated(self, number: int) -> bool:
         """Return whether a segment that holds live data exists, but lacks its end."""
@@ -329,7 +325,7 @@ class Segments:
         if not at:
             if not _has_intact_header(data):  # Without the header, the length of the checkpoint is unknown.
                 return f"{name} is damaged at byte 0"
-            at, salt = HEADER_SIZE + _HEADER.unpack_from(data)[5], self._detect_salt_from_data(number, data)
+            at, salt = HEADER_SIZE + _HEADER.unpack_from(data)[5], self._salt_for_segment(number)
         while at < size:
             record = parse_record(data, at, len(data), salt)
             if record.size < 0 or record.problem:
@@ -355,7 +351,9 @@ class Segments:
             short.append((number, f"{name} has {left} of its {size} bytes" if left else f"{name} is missing or empty"))
         return short
 
-    def _read_checkpoint(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
+    def _read_checkpoint(
+        self, number: int, data: bytes, found: Opened, read_old_checkpoint: OldCheckpointReader | None
+    ) -> tuple[int, str]:
         """Load the checkpoint of a segment. Return the offset of its first record and any problem found."""
         if not _has_intact_header(data):
             return len(data) if _ends_with_checkpoint(data) else HEADER_SIZE, "the header fails its checksum"
@@ -363,17 +361,22 @@ class Segments:
         begin = HEADER_SIZE + length
         if magic != _MAGIC or itself != self.names.serial_for_number(number):
             return begin, "the file is not a segment of this log"
-        if version > VERSION:
-            raise WrongKey(f"{self.name(number)} is from a later version (format {version}, supported: {VERSION})")
+        if version > VERSION or (version < VERSION and read_old_checkpoint is None):
+            age = "a later" if version > VERSION else "an earlier"
+            raise WrongKey(f"{self.name(number)} is from {age} version (format {version}, supported: {VERSION})")
         if bool(is_sealed) != (self._cipher is not None):
             raise WrongKey(f"{self.name(number)} is {'' if is_sealed else 'not '}encrypted")
         if itself == 1:  # The first segment has no checkpoint.
             return begin, ""
-        checkpoint = self._find_checkpoint(number, data)
-        if checkpoint is None:
-            return begin, "the checkpoint fails its checksum"
-        reader = Reader(self._decrypt_record(checkpoint, number, 0))
         try:
+            if version < VERSION and read_old_checkpoint is not None:
+                checkpoint = read_old_checkpoint(self, number, data)
+            else:
+                stored = self._find_checkpoint(number, data)
+                checkpoint = None if stored is None else self.decrypt_record(stored, number, 0)
+            if checkpoint is None:
+                return begin, "the checkpoint fails its checksum"
+            reader = Reader(checkpoint)
             self.usage.decode_from(reader)
         except CorruptData as error:
             return begin, f"the checkpoint cannot be read: {error}"
@@ -383,7 +386,7 @@ class Segments:
 
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
         name, written, whole = self.name(number), size_without_trailing_zeros(data), _has_intact_header(data)
-        salt = self.salt = self._detect_salt_from_data(number, data)
+        salt = self.salt = self._salt_for_segment(number)
         self.usage.record_msg_id_range(number, EVERYTHING)
         if not whole:  # The file header is damaged, so the checkpoint's length is unknown. Scan for the first record.
             at = max(at, find_record_offset(data, self.next_index, at, written, salt))
@@ -412,7 +415,7 @@ class Segments:
             begin = at + FRAME_SIZE
             if record.number:
                 location = (number << SEGMENT_SHIFT) | at
-                content = self._decrypt_record(data[begin : begin + record.size], number, at)
+                content = self.decrypt_record(data[begin : begin + record.size], number, at)
                 found.entries.append((record.number, content, location))
                 self.next_index = record.number + 1
             else:  # The checkpoint does not refer to this record, and the replay will write it again.
@@ -643,8 +646,8 @@ class Segments:
         if layout[0]:
             return Compression(name, size, layout, 0, apart)
         head = self.disk.read_part(name, 0, HEADER_SIZE)
-        if not _has_intact_header(head) or not self._detect_salt_from_data(number, head):
-            return None  # The index pages of earlier formats cannot be recognised, so both copies could share a block.
+        if not _has_intact_header(head) or _HEADER.unpack_from(head)[1] < _COMPRESSIBLE:
+            return None
         begin = HEADER_SIZE + _HEADER.unpack_from(head)[5]
         return Compression(
             name, size, (begin, self._salt_for_segment(number)), self.names.serial_for_number(number), apart
@@ -662,12 +665,12 @@ class Segments:
             if number == self.number and self._unwritten:  # The second copies of index pages precede the checkpoint.
                 self.flush()
             index, data = self._windows.read_record(number, at, self._salt_for_segment(number))
-            return index, self._decrypt_record(data, number, at)
+            return index, self.decrypt_record(data, number, at)
         data = self._find_buffered_record(at)
         record = parse_record(data, 0, len(data), salt_at_offset(self.salt, at))
         if record.size < 0 or record.problem:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
-        return record.number, self._decrypt_record(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
+        return record.number, self.decrypt_record(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
 
     def read_cached(self, locations: list[int], start: int) -> list[tuple[int, bytes]]:
         """Return the records from ``locations[start]`` on. Stop at one that is damaged or not in the read cache."""
@@ -704,7 +707,8 @@ class Segments:
         found = bisect_left(locations, at)
         return gathered[found] if found < len(locations) and locations[found] == at else b""
 
-    def _decrypt_record(self, data: bytes, number: int, at: int) -> bytes:
+    def decrypt_record(self, data: bytes, number: int, at: int) -> bytes:
+        """Return the plain data of the record at offset ``at`` of a segment. A checkpoint has the offset 0."""
         return (
             data
             if self._cipher is None
@@ -726,7 +730,7 @@ class Segments:
                 if not record.number and not size_without_trailing_zeros(content):
                     content = b""
                 else:
-                    content = self.logs.decrypt_record(content) if is_log else self._decrypt_record(content, number, at)
+                    content = self.logs.decrypt_record(content) if is_log else self.decrypt_record(content, number, at)
                 found.append((number << SEGMENT_SHIFT | at, record.number, content))
             at += record.size + OVERHEAD
         return found

@@ -3,8 +3,7 @@
 The log file consists of a header, a *checkpoint* and records. The file header holds the index of the first record. The
 checkpoint is a snapshot of the state after all compacted records, and is empty in a new log. The file header and the
 checkpoint are replaced together, so compaction is one atomic step. Parity data between the header and the checkpoint
-(``storage.parity``) allows some damage to the checkpoint to be repaired. Log files of format version 1 have no parity
-data.
+(``storage.parity``) allows some damage to the checkpoint to be repaired.
 
 A large checkpoint can be stored in a file of its own, which has the format of a log without records. The log file then
 holds the name of that file in place of the checkpoint.
@@ -19,7 +18,7 @@ The record format (``storage.records``) distinguishes three ways in which a file
 - A log file is intact if it ends after a complete record.
 
 The checksums of the checkpoint and of every record are salted with the log's name and first index, so data from another
-log or from an earlier version of the file is detected as damage. Log files of format versions 1 and 2 have no salt.
+log or from an earlier version of the file is detected as damage.
 
 If the log has a cipher, the checkpoint and the data of each record are encrypted. Headers, record numbers and checksums
 are not encrypted.
@@ -53,7 +52,6 @@ from refjs.core.storage.records import (
 )
 
 VERSION: Final = 3
-_UNGUARDED: Final = 1
 _BAD_CHECKPOINT: Final = "the preface does not check"
 """The error text for a checkpoint that fails its checksum, in which "preface" means the checkpoint.
 
@@ -108,18 +106,18 @@ def _log_file_salt(log: str, first_index: int) -> int:
 def _parse_header(data: bytes, log: str) -> _Head | str:
     """Parse the header of a file of the log ``log``. If the header is invalid, return a description of the problem.
 
-    Raise ``WrongKey`` if the file has a later format, so that the file is not mistaken for a damaged one.
+    Raise ``WrongKey`` if the file has another format, so that the file is not mistaken for a damaged one.
     """
     if len(data) < HEADER_SIZE or crc32(data[: _HEADER.size]) != checksum_at(data, _HEADER.size):
         return "the header does not check"
     magic, version, first_index, length, checksum = _HEADER.unpack_from(data)
-    if magic not in {_MAGIC, _MAGIC_APART} or version < _UNGUARDED:
+    if magic not in {_MAGIC, _MAGIC_APART}:
         return f"not a log of format version {VERSION}"
-    if version > VERSION:
-        raise WrongKey(f"{log} was written by a later version (format {version}, supported: {VERSION})")
-    guarded = parity_size(length) if length and version > _UNGUARDED else 0
-    salt = _log_file_salt(log, first_index) if version == VERSION else UNSALTED
-    return _Head(first_index, HEADER_SIZE + guarded, length, checksum, salt, magic == _MAGIC_APART)
+    if version != VERSION:
+        age = "a later" if version > VERSION else "an earlier"
+        raise WrongKey(f"{log} was written by {age} version (format {version}, supported: {VERSION})")
+    begin = HEADER_SIZE + (parity_size(length) if length else 0)
+    return _Head(first_index, begin, length, checksum, _log_file_salt(log, first_index), magic == _MAGIC_APART)
 
 
 @final
@@ -234,17 +232,6 @@ class Wal:
             return self._record_recovery_damage(0, problem, 1, b"", [])
         checkpoint, self._checkpoint = self._checkpoint, b""  # Only the caller keeps the checkpoint.
         return self._read_records(data, checkpoint)
-
-    def migrate_format(self, recovery: Recovery) -> bool:
-        """Atomically rewrite an intact log of an earlier format, and return whether the log was rewritten.
-
-        ``recovery`` is the result of ``recover``. A damaged log keeps its format until ``replace_with_checkpoint``
-        replaces it.
-        """
-        if self.salt or recovery.missing or recovery.damage is not None:
-            return False
-        self.replace_with_checkpoint(recovery.first_index, recovery.checkpoint, recovery.records)
-        return True
 
     def _read_records(self, data: bytes, checkpoint: bytes) -> Recovery:
         records: list[bytes] = []
@@ -414,7 +401,7 @@ class Wal:
     def salt_from_content(self, data: bytes) -> int:
         """Return the salt of the records in ``data``, which is the content of a file of this log.
 
-        If the header is damaged, the salt is found only if the damage has spared the first index.
+        If the header is damaged, the salt is found only if the damage has spared the first index. Otherwise, it is 0.
         """
         head = _parse_header(data, self._log)
         if not isinstance(head, str):
@@ -463,7 +450,7 @@ class Wal:
         """Return the intact prefix of a damaged checkpoint, and the readable records that follow the checkpoint.
 
         The checkpoint and the records are read from the saved copy of the damaged log file. Nothing can be salvaged
-        from a log file that is encrypted or has no parity data.
+        from a log file that is encrypted or has no checkpoint.
         """
         data = self._read_or_empty(f"{self.name}{_ASIDE}")
         head = _parse_header(data, self._log)

@@ -25,8 +25,8 @@ def body_label(message: StoredMessage, body_store: BodyStore) -> bytes:
 def rebuild_lost_pages(store: MessageStore, lost: list[LostPage], *, derives: bool) -> None:
     """Rebuild the pages ``lost``, and list the messages that were not found in ``store.lost``.
 
-    ``derives`` means that the stream may store another body than a message's log entry has. If an earlier
-    format did not record a page's sequences, a deleted message can return.
+    ``derives`` means that the stream may store another body than a message's log entry has. If the checkpoint does
+    not have a page's sequences, a deleted message can return.
     """
     pages, body_store = store.pages, store.body_store
     assert pages is not None

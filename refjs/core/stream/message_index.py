@@ -34,7 +34,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Nanos, Seq
 
 VERSION: Final = 4
-"""The format version of a checkpoint's index. Version 2 has columns, and version 4 lists absent and missing rows."""
+"""The format version of a checkpoint's index."""
 ROWS: Final = 1024
 _LOADED_MAX: Final = 64
 _DEFLATED_MIN: Final = 256
@@ -48,7 +48,7 @@ _EVICTED_SHARE: Final = 8
 _SEPARATED_MAX: Final = 8 << 20
 """The maximum number of bytes of second copies that one checkpoint moves, which limits the cost after a migration."""
 UNKNOWN: Final = -1
-"""The value of ``LostPage.present`` if an earlier format did not record which messages a page has."""
+"""The value of ``LostPage.present`` if the checkpoint does not say which messages a page has."""
 _FIELDS: Final = 7
 """The number of integers that describe one page in the saved index."""
 # The fields of an index row are the subject ID (0 if there is no message), the header size, the body size, the
@@ -404,25 +404,17 @@ class MessageIndex:
         self._load_rows(number, self._pages[number])
         self._pages[number].recompute_gaps_and_bounds()
 
-    def take_lost_pages(self, *, is_old: bool) -> list[LostPage]:
-        """Read every page, and remove and return the pages whose copies are both damaged.
-
-        ``is_old`` means that an earlier format saved the index. It lacks ``absent``, and 0.3.0 wrote wrong bounds.
-        """
+    def take_lost_pages(self) -> list[LostPage]:
+        """Read every page, and remove and return the pages whose copies are both damaged."""
         lost: list[LostPage] = []
         for number, page in list(self._pages.items()):
             try:
                 self._read_page(page)
                 self._check_twin(page)
-                if is_old:
-                    self.tighten_segment_bounds(number)
-                elif page.changes:  # Only a loaded page is written again.
+                if page.changes:  # Only a loaded page is written again.
                     self._load_rows(number, page)
             except (LostBodyError, DamagedPage):
-                if is_old:
-                    lost.append(LostPage(number, UNKNOWN, 0, page.highest))
-                else:
-                    lost.append(LostPage(number, page.presence_bitmap(), page.lowest, page.highest))
+                lost.append(LostPage(number, page.presence_bitmap() or UNKNOWN, page.lowest, page.highest))
                 self.count -= self._pages.pop(number).count
         return lost
 
@@ -468,7 +460,7 @@ class MessageIndex:
         """Return a read-only copy of a saved index. The copy is valid while no segment is deleted or overwritten."""
         writer, copy = Writer(), MessageIndex(self._body_store)
         self._write_page_table(writer)
-        copy.read(Reader(writer.to_bytes()), version=VERSION)
+        copy.read(Reader(writer.to_bytes()))
         copy._is_frozen = True
         return copy
 
@@ -629,21 +621,19 @@ class MessageIndex:
         writer.write_blob_list([page.absent.to_bytes((page.absent.bit_length() + 7) // 8, "little") for page in pages])
         writer.u64s(list(self.missing))
 
-    def read(self, reader: Reader, *, version: int) -> None:
+    def read(self, reader: Reader) -> None:
         """Load the disk locations of the index pages that ``write`` encoded. Each index page is read on demand."""
         self.end = reader.u64()
         count = reader.count()
-        columns = [reader.column(count) for _ in range(_FIELDS)] if version > 1 else []
-        for values in zip(*columns, strict=True) if columns else [reader.u64s() for _ in range(count)]:
+        for values in zip(*[reader.column(count) for _ in range(_FIELDS)], strict=True):
             page = _Page()
             number, page.count, page.location, page.twin, page.size, page.lowest, page.highest = values
             page.is_loaded, page.is_saved, page.changes = False, True, 0
             self._pages[number] = page
             self.count += page.count
-        if version >= VERSION:
-            for page, absent in zip(self._pages.values(), reader.read_blob_list(), strict=True):
-                page.absent = int.from_bytes(absent, "little")
-            self.missing = dict.fromkeys(reader.u64s())
+        for page, absent in zip(self._pages.values(), reader.read_blob_list(), strict=True):
+            page.absent = int.from_bytes(absent, "little")
+        self.missing = dict.fromkeys(reader.u64s())
 
 
 def _first_element(item: tuple[int, _Page]) -> int:

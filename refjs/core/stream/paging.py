@@ -14,7 +14,6 @@ from refjs.core.storage.body_store import BodyStore
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.stream.gaps import LONG_GAP
 from refjs.core.stream.index_rebuild import body_label, rebuild_lost_pages
-from refjs.core.stream.message_index import VERSION
 from refjs.core.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
@@ -143,7 +142,7 @@ def encode_subjects(store: MessageStore) -> Steps[bytes]:
     return writer.to_bytes()
 
 
-def read_index(store: MessageStore, reader: Reader, *, version: int = VERSION, derives: bool = False) -> None:
+def read_index(store: MessageStore, reader: Reader, *, derives: bool = False) -> None:
     """Load a saved message index, as encoded by ``save_all_and_write_index``, into an empty message store.
 
     Pages that cannot be read are rebuilt. ``derives`` has the same meaning as for ``rebuild_lost_pages``.
@@ -154,11 +153,11 @@ def read_index(store: MessageStore, reader: Reader, *, version: int = VERSION, d
     has_first, first_ts, has_last, last_ts = reader.read_bool(), reader.i64(), reader.read_bool(), reader.i64()
     store.first_ts, store.last_ts = first_ts if has_first else None, last_ts if has_last else None
     store.bytes = reader.u64()
-    pages.read(reader, version=version)
+    pages.read(reader)
     if pages.count and store.last_seq - pages.end > LONG_GAP:
         store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
-    _load_chains(store, _read_subject_chains(reader) if version > 1 else _read_subject_chains_v1(reader))
-    lost = pages.take_lost_pages(is_old=version < VERSION)
+    _load_chains(store, _read_subject_chains(reader))
+    lost = pages.take_lost_pages()
     if lost:
         rebuild_lost_pages(store, lost, derives=derives)
 
@@ -189,13 +188,3 @@ def _read_subject_chains(reader: Reader) -> _Chains:
         raise CorruptData(f"the index declares {ends[-1]} bytes of subjects but holds {len(subjects)}")
     names = [subjects[begin:end] for begin, end in pairwise(ends)]
     return names, [reader.column(count) for _ in range(4)]
-
-
-def _read_subject_chains_v1(reader: Reader) -> _Chains:
-    names: list[Subject] = []
-    columns: list[list[int]] = [[], [], [], []]
-    for _ in range(reader.count()):
-        names.append(reader.blob())
-        for column in columns:
-            column.append(reader.u64())
-    return names, columns

@@ -56,7 +56,7 @@ def read_message(reader: Reader) -> StoredMessage:
 
 def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None = None) -> Stream:
     """Decode a stream that ``write_stream`` encoded, and keep its messages in ``body_store``."""
-    stream = _read_head(reader, profile, body_store)
+    stream = read_stream_head(reader, profile, body_store)
     first_seq, last_seq = reader.u64(), reader.u64()
     stamped, last_ts = reader.read_bool(), reader.i64()
     store = stream.store
@@ -78,7 +78,7 @@ def read_truncated_stream(reader: Reader, profile: Profile) -> tuple[Stream, Seq
     Return the partially decoded stream and the sequence of the first message that was lost. Raise ``CorruptData`` if
     the data ends before the list of messages begins.
     """
-    head = _read_head(reader, profile, None)
+    head = read_stream_head(reader, profile, None)
     first_seq, last_seq, _, _, count = reader.u64(), reader.u64(), reader.read_bool(), reader.i64(), reader.u64()
     messages: list[StoredMessage] = []
     try:
@@ -102,10 +102,10 @@ def encode_checkpoint_head_tail(stream: Stream) -> Steps[tuple[bytes, bytes]]:
     return before.to_bytes(), after.to_bytes()
 
 
-def read_stream_checkpoint(reader: Reader, profile: Profile, body_store: BodyStore, *, version: int) -> Stream:
+def read_stream_checkpoint(reader: Reader, profile: Profile, body_store: BodyStore) -> Stream:
     """Decode a stream from the parts of ``encode_checkpoint_head_tail``, with its encoded index between them."""
-    stream = _read_head(reader, profile, body_store)
-    paging.read_index(stream.store, reader, version=version, derives=stream.can_read_or_rewrite_bodies())
+    stream = read_stream_head(reader, profile, body_store)
+    paging.read_index(stream.store, reader, derives=stream.can_read_or_rewrite_bodies())
     stream.expiry.read(reader)
     return stream
 
@@ -117,7 +117,7 @@ def copy_to_body_store(stream: Stream, body_store: BodyStore) -> tuple[Stream, l
     """
     writer = Writer()
     finish(_write_stream_metadata(writer, stream))
-    copy, lost = _read_head(Reader(writer.to_bytes()), stream.profile, body_store), list[str]()
+    copy, lost = read_stream_head(Reader(writer.to_bytes()), stream.profile, body_store), list[str]()
     old, new = stream.store, copy.store
     new.last_seq = 0
     for message in old.messages():
@@ -160,7 +160,8 @@ def _write_snapshot_header(writer: Writer, stream: Stream) -> None:
     writer.u64(len(store))
 
 
-def _read_head(reader: Reader, profile: Profile, body_store: BodyStore | None) -> Stream:
+def read_stream_head(reader: Reader, profile: Profile, body_store: BodyStore | None) -> Stream:
+    """Decode a stream's state, except for its message store."""
     config = decode_stream_config(reader.blob())
     stream = Stream(config, reader.i64(), profile, body_store)
     stream.timestamp = reader.i64()

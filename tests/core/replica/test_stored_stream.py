@@ -10,11 +10,10 @@ import pytest
 from refjs.core.consumer.entries import Deliver
 from refjs.core.engine.events import DiskSynced, Event, Received, SyncDisk
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, PublishBatch, Publishes
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, PublishBatch, Publishes
 from refjs.core.replica.stream_log import StreamLog
 from refjs.core.storage.body_store import REDUNDANT
 from refjs.core.storage.disk import Disk
-from refjs.core.storage.log import DurableLog
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.records import FRAME_SIZE
 from refjs.core.stream import paging
@@ -330,20 +329,6 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
             assert held(opened(disk.fork())) == held(log)
     assert len(held(log)) == 264
     assert sparse not in disk.list(HOME)
-
-
-def test_stream_in_the_first_store_format_is_migrated() -> None:
-    """A stream that an earlier version kept in one file keeps its messages after the migration."""
-    disk = MemoryDisk()
-    old, _ = DurableLog.open(disk, "streams/S.log", GroupCodec())
-    for number in range(1, 5):
-        old.propose(Publish(b"s.1", 0, b"old %d" % number, number))
-    _, entries = DurableLog.open(disk, "streams/S.log", GroupCodec())
-    log = opened(disk)
-    log.import_legacy_entries(entries)
-    publish(log, 5)
-    log.flush()
-    assert held(opened(disk)) == {1: b"old 1", 2: b"old 2", 3: b"old 3", 4: b"old 4", 5: b"body 5"}
 
 
 def words_left(disk: MemoryDisk) -> set[bytes]:

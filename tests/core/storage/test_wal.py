@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from refjs.core.storage.cipher import WrongKey
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.log import DurableLog
@@ -108,15 +109,15 @@ def test_checkpoint_damaged_beyond_parity_repair_is_reported() -> None:
     assert disk.read(NAME) == left
 
 
-def test_version_1_log_is_readable_and_appendable() -> None:
-    """A file without parity data counts as intact, and can be appended to."""
-    head = Struct("<4sIQQI").pack(b"rjwl", 1, 7, 5, crc32(b"state"))
-    disk = MemoryDisk()
-    disk.replace(NAME, head + crc32(head).to_bytes(4, "little") + b"state" + encode_record(7, b"one"))
-    wal = Wal(disk, NAME)
-    assert wal.recover() == Recovery(7, b"state", [b"one"], None, 0, missing=False)
-    wal.append(8, b"two")
-    assert recovered(disk) == Recovery(7, b"state", [b"one", b"two"], None, 0, missing=False)
+@pytest.mark.parametrize(("version", "age"), [(2, "an earlier"), (4, "a later")])
+def test_log_of_another_version_is_refused_unchanged(version: int, age: str) -> None:
+    """Its records would look damaged, so only the migration may read an earlier version."""
+    head = Struct("<4sIQQI").pack(b"rjwl", version, 1, 0, 0)
+    disk, data = MemoryDisk(), head + crc32(head).to_bytes(4, "little") + encode_record(1, b"one")
+    disk.replace(NAME, data)
+    with pytest.raises(WrongKey, match=f"written by {age} version"):
+        recovered(disk)
+    assert disk.read(NAME) == data
 
 
 @given(RECORDS, st.data())

@@ -11,10 +11,12 @@ from refjs.core.cluster.groups.group_bodies import open_raft_log_file
 from refjs.core.cluster.groups.logs import META
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.raft.durable_state import DiskStore, Recovered
+from refjs.core.replica.store_opening import open_store
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk
+from refjs.core.storage.headroom import HeadroomDisk
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.storage.store_format import FORMAT, MARKERS
+from refjs.core.storage.store_format import CONVERTING, FORMAT, FROM_FORMAT_5, MARKERS
 from refjs.core.types.units import SECOND
 from refjs.testing.virtual import EPOCH, VirtualServer
 from sim.checkers.online.replica_audit import copy_to_memory_disk
@@ -25,6 +27,8 @@ from tests.support.crash_images import CrashImages, Files, bodies_in, recovered_
 
 QUICK: Final = ("version_1-alone-encrypted", "version_1-cluster")
 MARKER: Final = f"{MARKERS}log~{FORMAT}"
+EARLY_MARKERS: Final = (FROM_FORMAT_5, CONVERTING)
+"""These files precede the marker, and older versions ignore them."""
 
 
 def samples(kind: str) -> list[Any]:
@@ -63,13 +67,20 @@ def test_a_standalone_migration_can_be_interrupted_anywhere(home: Path) -> None:
         restarted = copy_to_memory_disk(files)
         assert contents(restarted, keys) == expected
         assert [name for name in restarted.list("") if "/" not in name] == []
-        is_unchanged = {name: data for name, data in files.items() if name != f"{MARKERS}from~5"} == before
+        is_unchanged = {name: data for name, data in files.items() if name not in EARLY_MARKERS} == before
         assert MARKER in files or is_unchanged or not any(name.startswith("meta.d/") for name in files)
+
+
+def converted(files: Files) -> Files:
+    """Return a cluster member's files after the conversion with which each start begins."""
+    disk = copy_to_memory_disk(files)
+    open_store(HeadroomDisk(disk), has_raft_logs=True)
+    return {name: disk.read(name) for name in disk.list("")}
 
 
 def metadata(files: Files, keys: Keyring) -> Recovered:
     """Return what a server recovers of the metadata group."""
-    disk = copy_to_memory_disk(files)
+    disk = copy_to_memory_disk(converted(files))
     return DiskStore(disk, META, open_raft_log_file(disk, META, keys).open_with_current_key()).recover()
 
 
@@ -92,10 +103,10 @@ def test_a_clustered_migration_can_be_interrupted_anywhere(home: Path) -> None:
     net.run(2 * SECOND)
 
     for group in groups:
-        expected = recovered_replica(before, group, keys)
+        expected = recovered_replica(converted(before), group, keys)
         assert all(disk.read(name)[4] == 3 for name in disk.list(f"{group}/log"))
         for _, files in disk.distinct(f"{group}/"):
-            replica = recovered_replica(files, group, keys)
+            replica = recovered_replica(converted(files), group, keys)
             assert (bodies_in(replica), set(replica.consumers)) == (bodies_in(expected), set(expected.consumers))
     former = metadata(before, keys)
     for _, files in disk.distinct(f"{META}/"):
@@ -103,9 +114,8 @@ def test_a_clustered_migration_can_be_interrupted_anywhere(home: Path) -> None:
         assert (found.damage, found.hard_state_lost) == ("", False)
         is_compacted = found.snapshot is not None and found.snapshot.index >= former.entries[-1].index
         assert is_compacted or found.entries[: len(former.entries)] == former.entries
-    origin = f"{MARKERS}from~5"  # This file precedes the marker, and older versions ignore it.
     for _, files in disk.distinct():
-        assert MARKER in files or {name: data for name, data in files.items() if name != origin} == before
+        assert MARKER in files or {name: data for name, data in files.items() if name not in EARLY_MARKERS} == before
 
 
 def test_a_store_of_a_later_format_is_refused_unchanged() -> None:

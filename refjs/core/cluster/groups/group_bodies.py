@@ -26,6 +26,7 @@ from refjs.core.replica.locations import set_message_locations
 from refjs.core.replica.reclaim import Reclaimer
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.sequence_journal import Applied, SequenceJournal
+from refjs.core.replica.store_opening import read_old_usage_counts
 from refjs.core.replica.stream_bodies import StreamBodies, describe_recovered_message
 from refjs.core.storage.body_store import BodyStore, Survivor
 from refjs.core.storage.cipher import Cipher, Keyring
@@ -51,7 +52,8 @@ _INDEX_MARK: Final = b"\xff" * 10
 A full snapshot can never start with ten 0xFF bytes, because they would decode to an integer that is too large.
 """
 _VERSION: Final = 3
-"""The format version of an index snapshot. Version 2 has Raft log files as segments, and version 3 has strays."""
+"""The format version of an index snapshot."""
+_CURRENT_HEAD: Final = _INDEX_MARK + encode_varint(_VERSION)
 CHECKPOINTS: Final = "checkpoint."
 """The prefix of the files in the body store's directory that hold a large index snapshot."""
 _APART_MIN: Final = 32 << 10
@@ -89,7 +91,7 @@ def _split_index_snapshot(state: bytes) -> tuple[bytes, Reader]:
     version = reader.u64()
     if not 1 <= version <= _VERSION:  # no file has been modified yet
         raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
-    return reader.blob(), reader
+    return reader.blob(), reader if version == _VERSION else read_old_usage_counts(reader)
 
 
 def snapshot_assignment_revision(state: bytes) -> int:
@@ -172,7 +174,8 @@ class GroupBodies(BodyStore):
         replica = Replica.from_index_checkpoint(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.msg_id_seq_bounds()
         self._plan_evacuation_of_damaged_logs()
-        self.gives_back |= replica.stream.store.rebuilt > 0  # The next snapshot saves the rebuilt index pages.
+        # The next snapshot saves the rebuilt index pages, or replaces a snapshot of an earlier format.
+        self.gives_back |= replica.stream.store.rebuilt > 0 or not state.startswith(_CURRENT_HEAD)
         return replica
 
     def _plan_evacuation_of_damaged_logs(self) -> None:
@@ -271,7 +274,7 @@ class GroupBodies(BodyStore):
         self.flush_journal()
         self._disk.sync_now()
         self.is_unused = False
-        head = _INDEX_MARK + encode_varint(_VERSION) + encode_varint(len(checkpoint))
+        head = _CURRENT_HEAD + encode_varint(len(checkpoint))
         state = b"".join([head, checkpoint, writer.to_bytes()])  # A writer would copy the large part twice.
         self.checkpoint_size = len(state)
         if self._headroom is not None:

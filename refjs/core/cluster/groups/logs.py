@@ -34,18 +34,13 @@ from refjs.core.replica.damaged_state import drop_lost_references
 from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
 from refjs.core.replica.replica import Replica
+from refjs.core.replica.store_opening import find_format_5_end, open_store
 from refjs.core.storage.body_store import SEGMENT_SHIFT, UnreadableMessage
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import ClosedLog, Log
-from refjs.core.storage.store_format import (
-    MARKERS,
-    STANDALONE_META,
-    find_format_5_end,
-    is_migrated_from_format_5,
-    write_format_marker,
-)
+from refjs.core.storage.store_format import MARKERS, STANDALONE_META
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import LostMessage
@@ -151,6 +146,7 @@ class ClusterLogs(Logs):
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
         self.disk = as_headroom_disk(disk)
+        self._convert_and_reencrypt_logs()
         self._disk = self.disk.disk_for_writes
         self._rng = rng
         self.now = now
@@ -188,22 +184,21 @@ class ClusterLogs(Logs):
         """The reason why the disk failed, or an empty string if the disk works."""
         self.is_removed = False
         """Whether an operator has removed this server from the cluster since it started."""
-        self._reencrypt_logs()
 
-    def _reencrypt_logs(self) -> None:
-        """Re-encrypt all logs with the current key, so that the previous key is not needed after this startup."""
+    def _convert_and_reencrypt_logs(self) -> None:
+        """Give all logs the current format and the current key, so that the next start needs no previous key."""
         try:
-            names = [name for name in self._disk.list("") if not name.startswith((LEFT, MARKERS, STANDALONE_META))]
+            names = [name for name in self.disk.list("") if not name.startswith((LEFT, MARKERS, STANDALONE_META))]
             groups = {name.rpartition("/")[0] for name in names if "/log" in name}
         # Some stream's directory is inaccessible, so re-encrypt only the meta log now. Each stream's log is
         # re-encrypted when the stream is opened.
         except (NotAllowed, Unreadable):
             groups = {META}
-        logs = [open_raft_log_file(self._disk, group, self._keys) for group in sorted(groups)]
+        logs = [open_raft_log_file(self.disk, group, self._keys) for group in sorted(groups)]
         for log in logs:
             with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
                 log.check()
-        write_format_marker(self._disk, is_new=not groups)
+        open_store(self.disk, has_raft_logs=bool(groups))
         for log in logs:
             with suppress(NotAllowed, Unreadable):
                 log.open_with_current_key()
@@ -287,9 +282,8 @@ class ClusterLogs(Logs):
         group = self._open_raft_group(assignment.group, servers, is_new=is_new, is_memory=is_memory)
         log = GroupLog(group, GroupCodec(), group.assign_message_locations)
         raft = group.raft
-        if is_migrated_from_format_5(self._disk):
-            last_term = raft.state.memory_log.last_term
-            group.format_5_end = find_format_5_end(self._disk, assignment.group, raft.last_index, last_term)
+        last_term = raft.state.memory_log.last_term
+        group.format_5_end = find_format_5_end(self._disk, assignment.group, raft.last_index, last_term)
         if (
             not is_initial_member and raft.last_index == 0
         ):  # Check the log rather than the files, because a crash may have left partly created files.
