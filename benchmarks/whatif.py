@@ -15,6 +15,7 @@ import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
+from operator import call
 from pathlib import Path
 from statistics import mean
 from typing import Final, NamedTuple, final
@@ -23,8 +24,9 @@ import msgspec
 
 from benchmarks.generated import put
 from refjs.core.types.units import SECOND
+from refjs.search.loop import play_each
 from refjs.testing.peer import find_nats_server
-from sim.campaigns.pool import Pool
+from sim.campaigns.pool import open_workers
 from sim.histories.records import Observed
 from sim.real.runner import run_real
 from sim.scenarios.whatif import whatif
@@ -130,11 +132,10 @@ def measure_all(seeds: range, jobs: int) -> Measurements:
     if server is None:
         raise SystemExit("nats-server is not installed")
     predicted = {(row.configuration, row.failure): row.simulated for row in load().rows} if DATA.exists() else {}
-    with Pool[Measured](jobs) as pool:  # Threads would delay each other's clients.
-        for seed in seeds:  # Each row's runs are spread over the whole time, in case the machine's load changes.
-            for row in COMPARED:
-                pool.submit(partial(measure, row, seed, server))
-        runs = [pool.next_result() for _ in range(pool.pending)]
+    # Each row's runs are spread over the whole time, in case the machine's load changes.
+    plays = [partial(measure, row, seed, server) for seed in seeds for row in COMPARED]
+    with open_workers(call, jobs) as workers:  # Threads would delay each other's clients.
+        runs: list[Measured] = list(play_each(workers, plays))
     return Measurements(
         date=datetime.now(UTC).date().isoformat(),
         version=runs[0].version,

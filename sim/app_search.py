@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final, final
+from functools import lru_cache, partial
+from typing import Final, NamedTuple, final
+
+import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.observation.timeline import LOCATION
@@ -13,55 +16,97 @@ from sim.app.host import START_MS
 from sim.checkers.verdict import Kind
 from sim.histories.records import AppRan
 from sim.plans.plan import Plan
-from sim.scenarios.scenario import Run, Scenario, generate_plan, run
+from sim.scenarios.custom import load_application
+from sim.scenarios.scenario import Run, Scenario, collect_garbage, generate_plan, run
 from sim.shrinking import shrink
 from sim.world.releases import Release
+from sim.world.setup import Setup
 
 SHRINK_RUNS_MAX: Final = 40
+
+
+class Played(NamedTuple):
+    """The result of one seed. Only a failure has its whole run."""
+
+    seed: int
+    ran: list[AppRan]
+    ended_early: bool = False
+    """Whether ``only_assertions`` excused an exception."""
+    failing: Run | None = None
+
+
+class Application(NamedTuple):
+    """What a worker needs to load an application. It loads the file again for each ``search_id``."""
+
+    name: str
+    setup_json: bytes
+    search_id: int
 
 
 @final
 @dataclass
 class Observations:
-    """What the seeds that did not fail have shown, and how the caller follows a search."""
+    """What a search has seen so far."""
 
     used_guarantees: set[Guarantee] = field(default_factory=set)
     remarks: dict[str, list[int]] = field(default_factory=dict)
     """The seeds in which each suspicious thing happened."""
+    passed: int = 0
     ended_early: int = 0
-    """The number of seeds in which ``only_assertions`` excused an exception."""
-    only_assertions: bool = False
-    """Whether another exception under a fault is only a remark."""
-    on_failure: Callable[[int], None] = lambda _seed: None
+    failure: tuple[int, Run] | None = None
+    """The first seed that fails, and its smallest run."""
+
+    def find_failure(self, seeds: Iterable[Played], advance: Callable[[], None] = lambda: None) -> Run | None:
+        """Record the seeds up to the first one that fails, and return its run."""
+        for played in seeds:
+            if played.failing is not None:
+                return played.failing
+            for ran in played.ran:
+                self.used_guarantees.update(ran.used_guarantees)
+                if ran.detail:
+                    remark = f"main raised {ran.detail}" if played.ended_early else ran.detail
+                    self.remarks.setdefault(remark, []).append(played.seed)
+            self.passed, self.ended_early = self.passed + 1, self.ended_early + played.ended_early
+            advance()
+        return None
+
+    def shrink_failure(self, scenario: Scenario, failing: Run) -> None:
+        """Set ``failure``, and keep it up to date while the run is shrunk."""
+        _check_first_run_still_passes(scenario)
+        self.failure = failing.seed, failing
+        for smaller in _shrink_failing_run(scenario, failing):
+            self.failure = failing.seed, smaller
 
 
 def first_failure(
-    scenario: Scenario,
-    seeds: Iterable[int],
-    profile: Release | None = None,
-    passed: Callable[[], None] = lambda: None,
-    seen: Observations | None = None,
+    scenario: Scenario, seeds: Iterable[int], profile: Release | None = None, *, seen: Observations | None = None
 ) -> tuple[int, Run] | None:
-    """Return the first seed that fails and its shrunk run, or None. Call ``passed`` after each seed that passes."""
+    """Return the first seed that fails and its shrunk run, or None."""
     seen = seen or Observations()
-    for seed in seeds:
-        outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
-        failed = {each.property_id for each in outcome.result.verdicts if not each.ok}
-        is_tolerated = (
-            seen.only_assertions and failed == {"exception"} and (outcome.plan.faults or outcome.plan.clients)
-        )
-        if failed and not is_tolerated:
-            seen.on_failure(seed)
-            _check_first_run_still_passes(scenario)
-            return seed, _shrink_failing_run(scenario, outcome)
-        for ran in outcome.history.of(AppRan):
-            seen.used_guarantees.update(ran.used_guarantees)
-            if ran.detail:
-                remark = f"main raised {ran.detail}" if failed else ran.detail
-                seen.remarks.setdefault(remark, []).append(seed)
-        seen.ended_early += bool(failed)
-        passed()
-    return None
+    if failing := seen.find_failure(map(partial(play_seed, scenario, profile=profile), seeds)):
+        seen.shrink_failure(scenario, failing)
+    return seen.failure
+
+
+def play_seed(scenario: Scenario, seed: int, *, profile: Release | None, only_assertions: bool = False) -> Played:
+    """Run one seed. With ``only_assertions``, another exception under a fault is no failure."""
+    outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
+    failed = {each.property_id for each in outcome.result.verdicts if not each.ok}
+    is_excused = only_assertions and failed == {"exception"} and bool(outcome.plan.faults or outcome.plan.clients)
+    return Played(seed, list(outcome.history.of(AppRan)), is_excused, outcome if failed and not is_excused else None)
+
+
+def load_and_play_seed(application: Application, seed: int, *, only_assertions: bool) -> Played:
+    """Run one seed in a worker."""
+    collect_garbage()
+    scenario = load_application_once(application)
+    return play_seed(scenario, seed, profile=scenario.setup.profile, only_assertions=only_assertions)
+
+
+@lru_cache(maxsize=1)
+def load_application_once(application: Application) -> Scenario:
+    """Return the application's scenario, which remembers its run without faults."""
+    return load_application(application.name, msgspec.json.decode(application.setup_json, type=Setup))
 
 
 def _check_first_run_still_passes(scenario: Scenario) -> None:
@@ -81,10 +126,10 @@ def _find_exception_locations(outcome: Run) -> list[str]:
     return [location for ran in outcome.history.of(AppRan) for location in LOCATION.findall(ran.detail)]
 
 
-def _shrink_failing_run(scenario: Scenario, failing: Run) -> Run:
-    best, runs = failing, 0
+def _shrink_failing_run(scenario: Scenario, failing: Run) -> Iterator[Run]:
+    runs = 0
     if not failing.plan.faults and not failing.plan.clients:
-        return failing
+        return
 
     def play(plan: Plan) -> Run:
         # A fault before the application's start would break the cluster's first election, which is another failure.
@@ -98,5 +143,5 @@ def _shrink_failing_run(scenario: Scenario, failing: Run) -> Run:
 
     steps = shrink(failing, play, is_over=lambda: runs >= SHRINK_RUNS_MAX)
     for progress in steps:
-        best, runs = progress.best, progress.runs
-    return best
+        runs = progress.runs
+        yield progress.best

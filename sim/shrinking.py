@@ -12,14 +12,16 @@ because a plan with minimal counts and durations rarely still fails when the see
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import product
 from typing import Final, TypeAlias, final
 
 import msgspec
 from msgspec.structs import replace
 
+from refjs.search.shrinking import Pace, remove_parts
 from refjs.support.bad_input import BadInputError
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush
@@ -62,6 +64,8 @@ Steps: TypeAlias = Generator[Plan, Run | None, None]
 
 After yielding a plan, the generator receives the plan's run if the run reproduced the failure, and None otherwise.
 """
+Part: TypeAlias = tuple[str, int]
+"""A removable part of a plan: ``fault``, ``action`` or the name of an action's setting, and its index."""
 Writing: TypeAlias = Publish | Contend | KeyValue | Burst
 
 
@@ -122,8 +126,8 @@ def plan_size(plan: Plan) -> tuple[int, int, int, int]:
     )
 
 
-def _size_tie_breakers(plan: Plan) -> tuple[int, int, int, int]:
-    """Return tie-breakers for plan size.
+def _measure_plan(plan: Plan) -> tuple[int, ...]:
+    """Return a plan's size, followed by tie-breakers.
 
     They count the random restarts in scripts, the scripts that are played whole, the selected steps and restarts of the
     other scripts, and the configuration settings and event-triggered faults.
@@ -131,6 +135,7 @@ def _size_tie_breakers(plan: Plan) -> tuple[int, int, int, int]:
     plays = [each for each in plan.clients or () if isinstance(each, Play)]
     configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
     return (
+        *plan_size(plan),
         sum(each.restarts for each in plays),
         sum(not each.steps for each in plays),
         sum(len(each.steps) + len(each.restart_before) for each in plays),
@@ -195,13 +200,9 @@ class _Search:
         """Try each plan that ``steps`` yields, with up to ``seeds`` different seeds."""
         plan = next(steps, None)
         while plan is not None and not self._is_over():
-            assert (plan_size(plan), _size_tie_breakers(plan)) < (
-                plan_size(self.best.plan),
-                _size_tie_breakers(self.best.plan),
-            )
             found: Run | None = None
-            for attempt in range(seeds):
-                found = self._try_to_reproduce_failure(replace(plan, seed=(plan.seed or 0) + attempt))
+            for attempt in range(seeds if _measure_plan(plan) < _measure_plan(self.best.plan) else 0):
+                found = self._try_to_reproduce_failure(replace(plan, seed=(self.best.plan.seed or 0) + attempt))
                 yield self.progress
                 if found is not None:
                     break
@@ -287,20 +288,17 @@ def _drop_unstarted_actions(best: Run, quiet_ms: int) -> Steps:
         yield plan
 
 
+def _try_removals(parts: Sequence[Part], without: Callable[[list[Part]], Plan]) -> Steps:
+    def play_without(removals: list[list[Part]]) -> Generator[Plan, Run | None, list[Run | None]]:
+        (removal,) = removals
+        return [(yield without(removal))]
+
+    yield from remove_parts(parts, play_without, Pace.ONE_BY_ONE)
+
+
 def _try_fewer_faults(best: Run, quiet_ms: int) -> Steps:
-    """Try to remove all faults, then half of them, then a quarter, and so on down to single faults."""
     del quiet_ms
-    chunk = len(best.plan.faults)
-    while chunk:
-        begin = 0
-        while begin < len(best.plan.faults):
-            faults = best.plan.faults
-            smaller = yield replace(best.plan, faults=faults[:begin] + faults[begin + chunk :])
-            if smaller is None:
-                begin += chunk
-            else:
-                best = smaller
-        chunk //= 2
+    return _try_removals([("fault", at) for at in range(len(best.plan.faults))], partial(without_parts, best.plan))
 
 
 def _try_fewer_scripts(best: Run, quiet_ms: int) -> Steps:
@@ -333,34 +331,34 @@ def _list_wrong_responses(outcome: Run) -> list[tuple[str, str]]:
 
 
 def _try_fewer_steps(best: Run, quiet_ms: int) -> Steps:
-    """Try to remove the restarts and the steps of each action that plays one script, later ones first."""
+    """Try to remove the restarts and the steps of each action that plays one script, later steps first."""
     del quiet_ms
-    for index, action in enumerate(best.plan.clients or ()):
-        if not isinstance(action, Play):
-            continue
-        from sim.clients.script_steps import single_script_of_action, with_explicit_step_list  # noqa: PLC0415 - the scripts are slow to load
+    actions, parts = list(best.plan.clients or ()), list[Part]()
+    for index, action in enumerate(actions):
+        if isinstance(action, Play):
+            from sim.clients.script_steps import single_script_of_action, with_explicit_step_list  # noqa: PLC0415 - the scripts are slow to load
 
-        script = single_script_of_action(action)
-        if script is None:
-            continue
-        play = with_explicit_step_list(script, action)
-        chunk = (len(play.steps) + 1) // 2
-        while chunk:
-            for number in play.restart_before if chunk == 1 else ():
-                less = replace(play, restart_before=tuple(each for each in play.restart_before if each != number))
-                smaller = yield _replace_action(best.plan, index, less)
-                best, play = (best, play) if smaller is None else (smaller, less)
-            for end in range(len(play.steps), 0, -chunk):
-                less = _remove_step_range(play, max(0, end - chunk), end)
-                smaller = (yield _replace_action(best.plan, index, less)) if less.steps else None
-                best, play = (best, play) if smaller is None else (smaller, less)
-            chunk //= 2
+            if (script := single_script_of_action(action)) is not None:
+                actions[index] = play = with_explicit_step_list(script, action)
+                parts += [(f"restart {number}", index) for number in play.restart_before]
+                parts += [(f"step {number}", index) for number in reversed(play.steps)]
+
+    def without(removed: list[Part]) -> Plan:
+        less = tuple(
+            _without_steps(each, {name for name, at in removed if at == index}) for index, each in enumerate(actions)
+        )
+        return replace(best.plan, clients=less)
+
+    return _try_removals(parts, without)
 
 
-def _remove_step_range(play: Play, begin: int, end: int) -> Play:
-    """Remove a range of steps. A restart before a removed step moves to the next step that remains."""
-    steps = play.steps[:begin] + play.steps[end:]
-    moved = {min((step for step in steps if step >= number), default=0) for number in play.restart_before}
+def _without_steps(play: Action, removed: set[str]) -> Action:
+    """Remove steps and restarts, but keep one step. A restart before a removed step moves to the next that remains."""
+    if not removed or not isinstance(play, Play):
+        return play
+    steps = tuple(number for number in play.steps if f"step {number}" not in removed) or play.steps[:1]
+    restarts = (number for number in play.restart_before if f"restart {number}" not in removed)
+    moved = {min((step for step in steps if step >= number), default=0) for number in restarts}
     return replace(play, steps=steps, restart_before=tuple(sorted(moved - {0})))
 
 
@@ -395,25 +393,30 @@ def _yield_variants_with_fewer_writes(action: Action, part: int) -> Iterator[Act
 
 
 def _try_fewer_actions(best: Run, quiet_ms: int) -> Steps:
-    """Try to remove half of the client actions, then a quarter, and so on.
-
-    Later actions are removed first, because earlier actions create the streams and consumers that later actions use.
-    """
+    """Try later actions first, because earlier actions create the streams and consumers that later actions use."""
     del quiet_ms
-    chunk = (len(best.plan.clients or ()) + 1) // 2
-    while chunk:
-        end = len(best.plan.clients or ())
-        while end > 0:
-            begin = max(0, end - chunk)
-            best = (yield without_actions(best.plan, begin, end)) or best
-            end = min(begin, len(best.plan.clients or ()))
-        chunk //= 2
+    parts = [("action", index) for index in reversed(range(len(best.plan.clients or ())))]
+    return _try_removals(parts, partial(without_parts, best.plan))
 
 
-def without_actions(plan: Plan, begin: int, end: int) -> Plan:
-    """Remove a range of actions from a plan, along with the actions and faults that depend on them."""
-    actions = plan.clients or ()
-    left = actions[:begin] + actions[end:]
+def list_settings(plan: Plan) -> list[Part]:
+    """Return the settings of the streams and consumers that a plan creates."""
+    created = (
+        (index, each) for index, each in enumerate(plan.clients or ()) if isinstance(each, AddStream | AddConsumer)
+    )
+    return [(name, index) for index, action in created for name in action.config]
+
+
+def without_parts(plan: Plan, parts: Collection[Part]) -> Plan:
+    """Remove parts of a plan, along with the actions and faults that depend on them."""
+    actions = tuple(
+        replace(action, config={name: value for name, value in action.config.items() if (name, index) not in parts})
+        if isinstance(action, AddStream | AddConsumer)
+        else action
+        for index, action in enumerate(plan.clients or ())
+    )
+    faults = (fault for index, fault in enumerate(plan.faults) if ("fault", index) not in parts)
+    left = tuple(action for index, action in enumerate(actions) if ("action", index) not in parts)
     while unmet := [
         action
         for action in left
@@ -421,9 +424,7 @@ def without_actions(plan: Plan, begin: int, end: int) -> Plan:
     ]:
         left = tuple(action for action in left if action not in unmet)
     gone = _created_resource_names(actions) - _created_resource_names(left)
-    return replace(
-        plan, clients=left, faults=tuple(each for each in plan.faults if gone.isdisjoint(each.named_clients()))
-    )
+    return replace(plan, clients=left, faults=tuple(each for each in faults if gone.isdisjoint(each.named_clients())))
 
 
 def _created_resource_names(actions: tuple[Action, ...]) -> set[str]:
@@ -442,19 +443,13 @@ def _required_resource_names(action: Action) -> set[str]:
 
 
 def _try_simpler_settings(best: Run, quiet_ms: int) -> Steps:
-    """Try to make each event-triggered fault fire only once, and to remove stream and consumer settings one by one."""
+    """Try to make each event-triggered fault fire only once, and to remove stream and consumer settings."""
     del quiet_ms
     for at, fault in enumerate(best.plan.faults):
         if isinstance(fault, Ambush) and fault.times > 1:
             faults = best.plan.faults
             best = (yield replace(best.plan, faults=(*faults[:at], replace(fault, times=1), *faults[at + 1 :]))) or best
-    for index, action in enumerate(best.plan.clients or ()):
-        if isinstance(action, AddStream | AddConsumer):
-            config = action.config
-            for name in action.config:
-                less = {each: value for each, value in config.items() if each != name}
-                smaller = yield _replace_action(best.plan, index, replace(action, config=less))
-                best, config = (best, config) if smaller is None else (smaller, less)
+    yield from _try_removals(list_settings(best.plan), partial(without_parts, best.plan))
 
 
 def _try_shorter_durations(best: Run, quiet_ms: int) -> Steps:

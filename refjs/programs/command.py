@@ -18,22 +18,16 @@ from refjs.observation.stalls import STALL_AFTER
 from refjs.programs.findings import Finding, Findings
 from refjs.programs.plan import FaultKind, Level, load_program_plan
 from refjs.programs.search import SHRUNK_MAX, ProgramSearch
-from refjs.search.budget import Budget
+from refjs.search.run import SearchRun
+from refjs.search.verdict import Verdict
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
-from refjs.support.headline import print_headline
-from refjs.support.processes.pool import sigterm_as_interrupt
-from refjs.support.terminal import Progress, escape_control_chars, make_console
+from refjs.support.terminal import escape_control_chars
 from refjs.support.verdict_kind import Kind
 
 _LISTED_MAX: Final = 10
-_HARMS: Final = {
-    Kind.SAFETY: "failed: the command exited with an error",
-    Kind.LIVENESS: "failed: the application did not end",
-    Kind.STUCK: "inconclusive: the test server had an internal error",
-}
-_STALL: Final = "failed: a part of the application stalled after the faults ended"
-_EXIT_CODES: Final = {None: Exit.INCONCLUSIVE, Kind.OK: Exit.PASSED, Kind.STUCK: Exit.INTERNAL_ERROR}
+_HARMS: Final = {Kind.SAFETY: "the command exited with an error", Kind.LIVENESS: "the application did not end"}
+_STALL: Final = "a part of the application stalled after the faults ended"
 _NO_TESTS: Final = "To judge each test by itself, use go test -json, or write JUnit XML to $REFJS_JUNIT."
 _MILDER: Final = "These faults need retries in the application. For a suite that has none, use --level mild."
 
@@ -49,10 +43,8 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
         raise BadInputError("only one run at a time can use --port; leave out --jobs")
     if args.stop_after and args.timeout:
         raise BadInputError("--stop-after already ends every run; leave out --timeout")
-    progress = Progress("starting", None if plan else args.seeds, unit="" if plan else "seeds")
     search = ProgramSearch(
         command=args.exec,
-        progress=progress,
         without=without,
         level=Level(args.level or Level.SEVERE),
         may_kill=args.kill,
@@ -63,52 +55,47 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
         stop_after=args.stop_after,
         seen=Findings(stall_after=(args.stall_after or 0) * SECOND or STALL_AFTER),
     )
-    with sigterm_as_interrupt():
-        try:
-            with progress:
-                search.run(seeds, plan, Budget(args.budget))
-        except KeyboardInterrupt:
-            _report_search(args, search.seen, is_interrupted=True)
-            return Exit.INTERRUPTED
-        return _report_search(args, search.seen, is_interrupted=False)
+    with SearchRun(args.budget) as run:
+        with run.playing("starting", None if plan else args.seeds, unit="" if plan else "seeds") as progress:
+            search.run(seeds, plan, run.budget, progress)
+        runs = format_count(search.seen.runs, "replay" if plan else "seed")
+        verdict = run.conclude(_judge_search(search.seen, runs), runs)
+        _report_search(args, search.seen, verdict)
+    return verdict.code
 
 
-def _judge_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> tuple[Kind | None, str]:
-    """Return the verdict, which is None if the search was inconclusive, and the headline."""
+def _judge_search(seen: Findings, runs: str) -> Verdict:
     found, tests = seen.list_findings(), seen.count_judged_tests()
-    runs = format_count(seen.runs, "replay" if args.plan else "seed")
-    if found and (found[0].is_confirmed or found[0].run.kind is Kind.STUCK):
-        kind, failed = found[0].run.kind, {each.test for each in found if each.test and each.is_confirmed}
-        if found[0].test and tests:
-            return kind, f"failed: {len(failed):,} of {format_count(tests, 'test')} failed under faults in {runs}"
-        harm = _STALL if found[0].run.ran.stall else _HARMS[kind]
-        return kind, f"{harm} (seed {found[0].run.plan.seed})"
-    if is_interrupted:
-        return None, f"inconclusive: the search was interrupted after {runs}"
+    if found and found[0].run.kind is Kind.STUCK:
+        headline = f"inconclusive: the test server had an internal error (seed {found[0].run.plan.seed})"
+        return Verdict(Exit.INTERNAL_ERROR, Kind.STUCK, headline)
+    if found and found[0].is_confirmed:
+        run, failed = found[0].run, {each.test for each in found if each.test and each.is_confirmed}
+        of_tests = f"{len(failed):,} of {format_count(tests, 'test')} failed under faults in {runs}"
+        of_command = f"{_STALL if run.ran.stall else _HARMS[run.kind]} (seed {run.plan.seed})"
+        return Verdict.failed(of_tests if found[0].test and tests else of_command, run.kind)
     if found:
-        return None, f"inconclusive: no failure in {runs} recurred reliably"
+        return Verdict.inconclusive(f"no failure in {runs} recurred reliably")
     if not seen.faults and seen.control is not None:
-        return None, f"inconclusive: no fault found a suitable moment in {runs}"
+        return Verdict.inconclusive(f"no fault found a suitable moment in {runs}")
     if 2 * seen.ended_early > seen.runs:
-        return None, f"inconclusive: {seen.ended_early:,} of {runs} skipped tests that run without faults"
+        return Verdict.inconclusive(f"{seen.ended_early:,} of {runs} skipped tests that run without faults")
     who = format_count(tests, "test") if tests else "the application"
-    return Kind.OK, f"passed: {who} survived {runs} with {format_count(seen.faults, 'fault')}"
+    return Verdict.passed(f"{who} survived {runs} with {format_count(seen.faults, 'fault')}")
 
 
-def _report_search(args: Namespace, seen: Findings, *, is_interrupted: bool) -> int:
-    kind, headline = _judge_search(args, seen, is_interrupted=is_interrupted)
+def _report_search(args: Namespace, seen: Findings, verdict: Verdict) -> None:
     found = seen.list_findings()
     files = _choose_plan_files(args, len(found))
     if args.json:
-        print(msgspec.json.encode(_build_json(args, seen, kind, files)).decode())
+        print(msgspec.json.encode(verdict.as_json() | _build_json(args, seen, files)).decode())
     else:
-        print_headline(make_console(), kind or Kind.STUCK, headline)
-        for line in [*_describe_findings(args, seen, files), *_list_remarks(args, seen, kind)]:
+        verdict.print_headline()
+        for line in [*_describe_findings(args, seen, files), *_list_remarks(args, seen, verdict.kind)]:
             print(escape_control_chars(line))
     for finding, file in zip(found, files, strict=False):
         if file != args.plan:
             file.write_text(finding.run.plan.to_yaml(), encoding="utf-8")
-    return _EXIT_CODES.get(kind, Exit.FAILED)
 
 
 def _choose_plan_files(args: Namespace, findings: int) -> list[Path]:
@@ -119,7 +106,7 @@ def _choose_plan_files(args: Namespace, findings: int) -> list[Path]:
     return list(islice(unused, min(findings, SHRUNK_MAX)))
 
 
-def _build_json(args: Namespace, seen: Findings, kind: Kind | None, files: list[Path]) -> dict[str, object]:
+def _build_json(args: Namespace, seen: Findings, files: list[Path]) -> dict[str, object]:
     failures: list[dict[str, object]] = [
         {
             "test": each.test,
@@ -135,7 +122,7 @@ def _build_json(args: Namespace, seen: Findings, kind: Kind | None, files: list[
     ]
     for failure, file in zip(failures, files, strict=False):
         failure["plan_file"] = str(file)
-    result: dict[str, object] = {"verdict": kind or "inconclusive", "seeds": 1 if args.plan else seen.runs}
+    result: dict[str, object] = {"seeds": 1 if args.plan else seen.runs}
     result |= {"faults": seen.faults, "tests": seen.count_judged_tests(), "left_out": seen.left_out}
     optional = {
         "used_guarantees": sorted(seen.used_guarantees),
@@ -153,8 +140,7 @@ def _describe_findings(args: Namespace, seen: Findings, files: list[Path]) -> li
             lines += ["", f"{finding.test or 'The command'} {_describe_seeds(args, finding)}:"]
         lines += finding.run.format_timeline(finding.test, finding.cause, seen.control, is_whole=args.verbose)
         lines += [] if finding.run.plan.faults else ["No fault was needed."]
-        recurred, replays = finding.replays
-        lines += [f"The failure recurred in {recurred} of {replays} replays."] if replays else []
+        lines += [finding.replays.describe()] if finding.replays.played else []
         purpose = "To repeat it" if args.verbose else "To see every event"
         lines += [f"{purpose}, add: --plan {shlex.quote(str(each))} --verbose" for each in files[number : number + 1]]
     others = [

@@ -12,6 +12,7 @@ from refjs.core.types.units import Nanos
 from refjs.observation.output import generalise_cause
 from refjs.observation.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
 from refjs.programs.runner import ProgramRun
+from refjs.search.confirmation import Replays
 from refjs.support.verdict_kind import Kind
 
 
@@ -24,8 +25,8 @@ class Finding:
     cause: str
     run: ProgramRun
     seeds: list[int]
-    replays: tuple[int, int] = (0, 0)
-    """The number of replays of that run's plan in which the test failed again, and the number of all replays."""
+    replays: Replays = field(default_factory=Replays)
+    """The replays of that run's plan."""
 
     @property
     def is_confirmed(self) -> bool:
@@ -43,7 +44,7 @@ class Finding:
 
 
 def _rank_finding(finding: Finding) -> tuple[bool, bool, bool, int]:
-    is_replayed = finding.replays[1] > 0
+    is_replayed = finding.replays.played > 0
     return finding.run.kind is not Kind.STUCK, not is_replayed, not finding.is_confirmed, -len(finding.seeds)
 
 

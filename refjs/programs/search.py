@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import combinations
 from typing import Final, final
 
 from msgspec.structs import replace
 
 from refjs.control.fields import ControlError
-from refjs.control.hub import Hub
 from refjs.control.local import LocalHub
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import format_count
 from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
+from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramFault, ProgramPlan, generate_faults, restrict_moments
 from refjs.programs.results import COMMAND
 from refjs.programs.runner import ProgramRun, TimeLimit, run_program
 from refjs.search.budget import Budget
+from refjs.search.confirmation import REPLAYS, Replays
+from refjs.search.loop import Task, play_each, run_task
+from refjs.search.shrinking import Pace, remove_parts
+from refjs.search.workers import CoroutinePool
 from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import Progress
 from refjs.support.verdict_kind import Kind
 
-REPLAYS: Final = 3
 CONTROLS: Final = 9
 """The runs without faults that a failing test must pass. Whatever its own rate of failure, a flaky test passes them all
 and then fails in most replays with a probability below 2 %."""
@@ -43,7 +42,6 @@ class ProgramSearch:
     """The settings and the state of one search. After an interrupt, ``seen`` has what was found until then."""
 
     command: str
-    progress: Progress
     without: tuple[Guarantee, ...] = ()
     level: Level = Level.SEVERE
     may_kill: bool = False
@@ -53,130 +51,110 @@ class ProgramSearch:
     seconds: float | None = None
     stop_after: float | None = None
     seen: Findings = field(default_factory=Findings)
-    _hub: Hub = field(init=False)
+    _progress: Progress = field(init=False)
+    _local: LocalHub = field(default_factory=LocalHub)
 
-    def run(self, seeds: range, plan: ProgramPlan | None, budget: Budget) -> None:
+    def run(self, seeds: range, plan: ProgramPlan | None, budget: Budget, progress: Progress) -> None:
         """Try the seeds or, if ``plan`` is given, only that plan."""
-        local = LocalHub()
-        with local:
-            self._hub = local.hub
-            work = local.submit(self._search_seeds(seeds, budget) if plan is None else self._replay_plan(plan))
+        self._progress = progress
+        with self._local:
             try:
-                work.result()
+                if plan is None:
+                    self._search_seeds(seeds, budget)
+                else:
+                    self._replay_plan(plan)
             except ControlError as error:
                 busy = f"the test server cannot open port {self.port}; stop the server that uses it"
                 raise BadInputError(busy if self.port else f"{error}; lower --jobs") from error
-            finally:
-                work.cancel()
 
-    async def _play_plans(self, plans: Iterable[ProgramPlan], is_enough: Callable[[ProgramRun], bool]) -> None:
-        """Play plans, several at a time, until ``is_enough`` accepts a run."""
-        waiting = iter(plans)
-
-        async def work() -> bool:
-            for plan in waiting:
-                if is_enough(await self._play_plan(plan)):
-                    return True
-            return False
-
-        workers = [asyncio.create_task(work()) for _ in range(self.jobs)]
-        try:
-            for worker in asyncio.as_completed(workers):
-                if await worker:
-                    break
-        finally:
-            for task in workers:
-                task.cancel()
-            await asyncio.wait(workers)
+    def _open_workers(self) -> CoroutinePool[ProgramPlan, ProgramRun]:
+        return CoroutinePool(self._play_plan, self.jobs, self._local.submit)
 
     async def _play_plan(self, plan: ProgramPlan) -> ProgramRun:
         limit = TimeLimit(self.stop_after or self.seconds or _FIRST_RUN_SECONDS, is_service=bool(self.stop_after))
-        return self.seen.mark_stall(await run_program(self._hub, self.command, plan, limit, self.port))
+        return self.seen.mark_stall(await run_program(self._local.hub, self.command, plan, limit, self.port))
 
-    async def _collect_runs(
-        self, plans: Iterable[ProgramPlan], until: Callable[[ProgramRun], bool] = lambda _: False
-    ) -> list[ProgramRun]:
-        runs: list[ProgramRun] = []
+    def _replay(self, plan: ProgramPlan) -> list[ProgramRun]:
+        with self._open_workers() as workers:
+            return list(play_each(workers, [plan] * REPLAYS))
 
-        def keep(run: ProgramRun) -> bool:
-            runs.append(run)
-            return until(run)
-
-        await self._play_plans(plans, keep)
-        return runs
-
-    async def _play_controls(self, plan: ProgramPlan, count: int) -> ProgramRun | None:
+    def _play_controls(self, plan: ProgramPlan, count: int) -> ProgramRun | None:
         """Run the command without the plan's faults. Return the first such run, or None after an internal error."""
-        self.progress.update(description="running the command without faults")
-
-        def explains_all(run: ProgramRun) -> bool:
-            failed = {*self.seen.left_out, *run.list_failed_tests()}
-            return all(each.test in failed for each in self.seen.list_findings())
-
-        for run in await self._collect_runs([replace(plan, faults=())] * count, explains_all):
-            if run.kind is Kind.STUCK:
-                self.seen.add_run(run)
-                return None
-            is_first = self.seen.control is None
-            if is_first:
-                _require_traffic(run)
-            self.seen.add_control(run)
-            _require_passing_test(self.seen, run, is_first=is_first)
+        self._progress.update(description="running the command without faults")
+        with self._open_workers() as workers:
+            for run in play_each(workers, [replace(plan, faults=())] * count):
+                if run.kind is Kind.STUCK:
+                    self.seen.add_run(run)
+                    return None
+                is_first = self.seen.control is None
+                if is_first:
+                    _require_traffic(run)
+                self.seen.add_control(run)
+                _require_passing_test(self.seen, run, is_first=is_first)
+                if not self.seen.list_findings():
+                    break
         return self.seen.control
 
-    async def _replay_plan(self, plan: ProgramPlan) -> None:
-        if plan.faults and await self._play_controls(plan, 1) is None:
+    def _replay_plan(self, plan: ProgramPlan) -> None:
+        if plan.faults and self._play_controls(plan, 1) is None:
             return
-        self.progress.update(description="replaying the plan")
-        runs = await self._collect_runs([plan] * REPLAYS)
+        self._progress.update(description="replaying the plan")
+        runs = self._replay(plan)
         _require_traffic(runs[0])
         for run in runs:
             self.seen.add_run(run)
         for finding in self.seen.list_findings():
-            finding.replays = sum(map(finding.is_shown_by, runs)), REPLAYS
+            finding.replays = Replays(sum(map(finding.is_shown_by, runs)), REPLAYS)
 
-    async def _search_seeds(self, seeds: range, budget: Budget) -> None:
+    def _search_seeds(self, seeds: range, budget: Budget) -> None:
         healthy = ProgramPlan(seeds[0], self.without)
-        if (control := await self._play_controls(healthy, 1)) is None:
+        if (control := self._play_controls(healthy, 1)) is None:
             return
         self.seconds = self.seconds or _RECOVERY_SECONDS + 3 * control.ran.ended_at / SECOND
         moments = restrict_moments(control.moments, self.level)
         if not moments:
             raise BadInputError(f"the command sends only API requests, which get no faults at --level {self.level}")
-
-        def judge(run: ProgramRun) -> bool:
-            self.seen.add_run(run)
-            count = len(self.seen.list_findings())
-            self.progress.update(
-                description=f"running the command under faults, {format_count(count, 'failure')} so far"
-            )
-            self.progress.advance()
-            return run.kind is Kind.STUCK or (self.stops_early and count > 0)
-
-        self.progress.update(description="running the command under faults")
+        self._progress.update(description="running the command under faults")
         generate = partial(generate_faults, moments=moments, may_kill=self.may_kill, level=self.level)
-        await self._play_plans((ProgramPlan(seed, self.without, generate(seed)) for seed in budget.limit(seeds)), judge)
+        plans = (ProgramPlan(seed, self.without, generate(seed)) for seed in budget.limit(seeds))
+        with self._open_workers() as workers:
+            for run in play_each(workers, plans):
+                self.seen.add_run(run)
+                failures = len(self.seen.list_findings())
+                so_far = format_count(failures, "failure")
+                self._progress.update(description=f"running the command under faults, {so_far} so far")
+                self._progress.advance()
+                if run.kind is Kind.STUCK or (self.stops_early and failures):
+                    break
         found = self.seen.list_findings()
         if not found or found[0].run.kind is Kind.STUCK:
             return
-        await self._play_controls(healthy, CONTROLS - 1)
+        self._play_controls(healthy, CONTROLS - 1)
         found = self.seen.list_findings()[: 1 if self.stops_early else SHRUNK_MAX]
         for number, finding in enumerate(found, 1):
-            self.progress.update(description=f"reducing the faults of failure {number} of {len(found)}")
-            await self._shrink_and_replay(finding)
+            self._progress.update(description=f"reducing the faults of failure {number} of {len(found)}")
+            with self._open_workers() as workers:
+                run_task(workers, self._shrink_finding(finding))
+            finding.replays = Replays(sum(map(finding.is_shown_by, self._replay(finding.run.plan))), REPLAYS)
 
-    async def _shrink_and_replay(self, finding: Finding) -> None:
-        """Try the smallest subsets of the faults, which include each fault alone."""
-        faults = finding.run.plan.faults
-        plans = [
-            replace(finding.run.plan, faults=each)
-            for size in range(1, len(faults))
-            for each in combinations(faults, size)
-        ][:MILD_FAULTS_MAX]
-        for run in filter(finding.is_shown_by, await self._collect_runs(plans, finding.is_shown_by)):
+    def _shrink_finding(self, finding: Finding) -> Task[ProgramPlan, ProgramRun, object]:
+        """Remove faults in a limited number of runs. The runs without any fault have already passed."""
+        plan, runs_left = finding.run.plan, MILD_FAULTS_MAX
+
+        def play_without(removals: list[list[ProgramFault]]) -> Task[ProgramPlan, ProgramRun, list[ProgramRun | None]]:
+            nonlocal runs_left
+            (removal,) = removals
+            faults = tuple(each for each in plan.faults if each not in removal)
+            if not faults or not runs_left:
+                return [None]
+            runs_left -= 1
+            (run,) = yield [replace(plan, faults=faults)]
+            if not finding.is_shown_by(run):
+                return [None]
             finding.run, finding.cause = run, run.describe_failure(finding.test, self.seen.control)
-        replays = await self._collect_runs([finding.run.plan] * REPLAYS)
-        finding.replays = sum(map(finding.is_shown_by, replays)), REPLAYS
+            return [run]
+
+        return remove_parts(plan.faults[::-1], play_without, Pace.ONE_BY_ONE)
 
 
 def _require_traffic(run: ProgramRun) -> None:

@@ -1,4 +1,4 @@
-"""Decides from repeated plays whether a candidate server differs from a control server.
+"""Decides from repeated plays whether a failure recurs, and whether a candidate server differs from a control.
 
 Two servers also differ by chance, because of races within each of them. A difference therefore counts only if the two
 show it at rates that chance cannot explain.
@@ -6,15 +6,29 @@ show it at rates that chance cannot explain.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from enum import StrEnum, unique
 from math import comb
 from typing import Final, NamedTuple, final
 
+REPLAYS: Final = 3
+"""The number of replays of a failure whose plays depend on real time."""
 _CHANCE_MAX: Final = 1 / 900
 """Six plays that all show a difference are enough, if six plays of the control do not show it."""
 _ROUNDS_MAX: Final = 20
 _RARE: Final = 3
 """A difference is given up if fewer than one play in this many shows it, or the control shows it a third as often."""
+
+
+class Replays(NamedTuple):
+    """How often a failure recurred without a control, and how often its case was played again."""
+
+    recurred: int = 0
+    played: int = 0
+
+    def describe(self) -> str:
+        """Return both counts."""
+        return f"The failure recurred in {self.recurred} of {self.played} replays."
 
 
 @unique
@@ -67,6 +81,16 @@ class Counts(NamedTuple):
     def needs_round(self) -> bool:
         """Whether the difference is not proven yet, and further plays could prove it."""
         return self.is_worth_a_round and not self.is_proven
+
+    def play_until_decided(
+        self, play_round: Callable[[], Sequence[bool]], is_over: Callable[[], bool] = lambda: False
+    ) -> Counts:
+        """Return the final counts. ``play_round`` says whether the candidate and the control show the behaviour."""
+        counts = self
+        while not counts.rounds or (counts.needs_round and not is_over()):
+            on_candidate, on_control = play_round()
+            counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
+        return counts
 
     def describe(self) -> str:
         """Return both counts and the opinion of refjs."""

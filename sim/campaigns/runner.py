@@ -1,33 +1,18 @@
-"""Runs one scenario with many seeds, on all local cores or on a Dask cluster.
-
-Runs are independent, so each run goes to the next idle process. The result of each run is returned as soon as the run
-completes, and an interrupt does not discard completed results.
-"""
+"""Runs one scenario with many seeds. Runs are independent, so each goes to the next idle worker."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Generator, Iterable
 from functools import partial
-from importlib import import_module
-from itertools import islice
-from typing import Final
 
-from refjs.support.bad_input import BadInputError
-from refjs.support.lazy_names import missing_extra_message
+from refjs.search.loop import play_each
 from sim.analysis.waits import longest_waits
-from sim.campaigns.pool import Pool
+from sim.campaigns.pool import open_workers
 from sim.campaigns.results import Row, plan_digest, scenario_code_digest
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import collect_garbage, complete, generate_plan, infrequent_gc, run, with_profile
+from sim.scenarios.scenario import collect_garbage, complete, generate_plan, run, with_profile
 from sim.world.releases import Release
-
-_QUEUED_MAX: Final = 4_096
-"""The number of runs that are submitted to the pool at a time, so that a large campaign starts without delay."""
-
-
-class NoClusterError(BadInputError):
-    """No usable Dask cluster is available for the campaign. The error message is one sentence."""
 
 
 def play(name: str, seed: int, profile: Release | None = None, plan: Plan | None = None) -> Row:
@@ -61,7 +46,7 @@ def play(name: str, seed: int, profile: Release | None = None, plan: Plan | None
 
 def campaign(
     name: str,
-    seeds: Sequence[int],
+    seeds: Iterable[int],
     *,
     profile: Release | None = None,
     jobs: int | None = None,
@@ -72,31 +57,7 @@ def campaign(
 
     ``profile`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of
     processes, or None for one process per core. If ``scheduler`` is set, the runs execute on the Dask cluster at that
-    address. Raises ``NoClusterError`` if the Dask cluster is unusable. If ``plan`` is given, every seed runs that plan.
+    address. Raises ``ClusterError`` if the Dask cluster is unusable. If ``plan`` is given, every seed runs that plan.
     """
-    play_seed = partial(play, name, profile=profile, plan=plan)
-    if scheduler:
-        try:
-            cluster = import_module("sim.campaigns.dask_cluster")
-        except ModuleNotFoundError as error:
-            raise NoClusterError(missing_extra_message("a Dask cluster", "campaign")) from error
-        try:
-            yield from cluster.run_on_cluster(play_seed, seeds, scheduler)
-        except ConnectionError as error:
-            raise NoClusterError(str(error)) from error
-    elif jobs == 1:
-        with infrequent_gc():
-            yield from map(play_seed, seeds)
-    else:
-        yield from _run_seeds_in_local_pool(play_seed, seeds, jobs)
-
-
-def _run_seeds_in_local_pool(play_seed: Callable[[int], Row], seeds: Sequence[int], jobs: int | None) -> Iterator[Row]:
-    remaining = iter(seeds)
-    with Pool[Row](jobs) as pool:
-        while True:
-            for seed in islice(remaining, _QUEUED_MAX - pool.pending):
-                pool.submit(partial(play_seed, seed))
-            if not pool.pending:
-                return
-            yield pool.next_result()
+    with open_workers(partial(play, name, profile=profile, plan=plan), jobs, scheduler) as workers:
+        yield from play_each(workers, seeds)

@@ -5,32 +5,33 @@ from __future__ import annotations
 import json
 import shlex
 from argparse import Namespace
-from collections.abc import Iterable
+from functools import partial
+from time import time_ns
 from typing import Final
 
 import msgspec
 from rich.text import Text
 
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
-from refjs.search.budget import Budget
+from refjs.search.loop import play_each
+from refjs.search.run import SearchRun
+from refjs.search.verdict import Verdict
 from refjs.support.bad_input import BadInputError
-from refjs.support.exit_codes import Exit
-from refjs.support.headline import print_headline
-from refjs.support.terminal import Progress, escape_control_chars, make_console
+from refjs.support.terminal import escape_control_chars, make_console
 from sim.app.timeline import timeline
-from sim.app_search import Observations, first_failure
-from sim.checkers.headline import choose_exit_code_of_run, describe_result
+from sim.app_search import Application, Observations, load_and_play_seed, load_application_once
+from sim.campaigns.pool import open_workers
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
-from sim.commands.verdict_table import format_result_json
+from sim.commands.verdict_table import format_result_json, judge_failure
 from sim.limits import INT64_MAX
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
-from sim.scenarios.custom import load_application
+from sim.scenarios.scenario import Run
 from sim.wording import format_count
 from sim.world.setup import Setup
 
 _SEEDS: Final = 100
-_ONLY_WITH_EXEC: Final = ("kill", "jobs", "timeout", "plan", "level", "port", "fail_fast")
+_ONLY_WITH_EXEC: Final = ("kill", "timeout", "plan", "level", "port", "fail_fast")
 
 
 def run_app(args: Namespace) -> int:
@@ -40,7 +41,7 @@ def run_app(args: Namespace) -> int:
     """
     if (args.application is None) == (args.exec is None):
         raise BadInputError("name either a Python application as FILE.py:FUNCTION, or a command with --exec")
-    for name in _ONLY_WITH_EXEC if args.exec is None else ("only_assertions", "args"):
+    for name in _ONLY_WITH_EXEC if args.exec is None else ("only_assertions", "args", "scheduler"):
         if getattr(args, name):
             raise BadInputError(f"--{name.replace('_', '-')} applies only {'without' if args.exec else 'with'} --exec")
     if args.out:
@@ -59,30 +60,54 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         raise BadInputError("--args ends inside a quotation or an escape; write it as for a shell") from None
     stop_ms, stall_ms = 1000 * (args.stop_after or 0), 1000 * (args.stall_after or 0)
     setup = msgspec.structs.replace(setup, stop_after_ms=stop_ms, stall_after_ms=stall_ms, arguments=arguments)
-    scenario = load_application(args.application, setup)
-    name = scenario.name
-    seen = Observations(only_assertions=args.only_assertions)
-    with Progress(f"simulating {name}", args.seeds, unit="seeds") as progress:
-        seen.on_failure = lambda seed: progress.update(description=f"seed {seed} fails; reducing its faults")
-        found = first_failure(scenario, Budget(args.budget).limit(seeds), args.profile, progress.advance, seen)
-    if found is None:
-        return _print_search_without_failure(args, progress.completed, seen)
-    seed, failing = found
+    application = Application(args.application, msgspec.json.encode(setup), time_ns())
+    scenario, seen = load_application_once(application), Observations()
+    play = partial(load_and_play_seed, application, only_assertions=args.only_assertions)
+    with SearchRun(args.budget) as search:
+        with search.playing(f"simulating {scenario.name}", args.seeds, unit="seeds") as progress:
+            assert scenario.rehearsal is not None, "an application has a run without faults"
+            scenario.rehearsal()  # It must be the first run, to tell whether later runs depend on earlier ones.
+            with open_workers(play, args.jobs or 1, args.scheduler) as workers:
+                played = play_each(workers, search.budget.limit(seeds), in_order=True)
+                failing = seen.find_failure(played, progress.advance)
+            if failing is not None:
+                progress.update(description=f"seed {failing.seed} fails; reducing its faults")
+                seen.shrink_failure(scenario, failing)
+        verdict = search.conclude(_judge_search(seen), format_count(seen.passed, "seed"))
+        if seen.failure is None:
+            _print_search_without_failure(args, verdict, seen)
+        else:
+            _report_failure(args, verdict, setup, *seen.failure)
+    return verdict.code
+
+
+def _judge_search(seen: Observations) -> Verdict:
+    if seen.failure is not None:
+        seed, failing = seen.failure
+        kind = failing.result.kind
+        verdict = judge_failure(kind, (each.property_id for each in failing.result.verdicts if each.kind is kind))
+        return verdict._replace(headline=f"{verdict.headline} (seed {seed})")
+    tried = format_count(seen.passed, "seed")
+    if 2 * seen.ended_early > seen.passed:
+        return Verdict.inconclusive(f"no assertion failed in {tried}")
+    return Verdict.passed(f"the application survived {tried}")
+
+
+def _report_failure(args: Namespace, verdict: Verdict, setup: Setup, seed: int, failing: Run) -> None:
     if args.out:
         args.out.write_text(plan_with_result(failing).dump(), encoding="utf-8")
     kind, findings = failing.result.kind, [each for verdict in failing.result.verdicts for each in verdict.findings]
     lines = findings if kind is Kind.STUCK else timeline(failing.plan, failing.history, is_whole=args.verbose)
     if args.json:
-        print(
-            format_result_json(failing.result, failing.history, seed=seed, plan=failing.plan.as_data(), timeline=lines)
-        )
-        return choose_exit_code_of_run(failing.result)
+        more = {"seed": seed, "plan": failing.plan.as_data(), "timeline": lines} | verdict.as_json()
+        print(format_result_json(failing.result, failing.history, **more))
+        return
     if not failing.plan.faults and not failing.plan.clients:
         advice = " If the application is meant to run for ever, add --stop-after 60." if kind is Kind.LIVENESS else ""
         lines.append(f"No fault was needed.{advice}")
     elif [each.property_id for each in failing.result.verdicts if not each.ok] == ["exception"]:
         lines.append("This error is not a failed assertion. To search past such errors, add --only-assertions.")
-    again = ["refjs", "sim", "app", name, "--seed", str(seed), "--seeds", "1", "--verbose"]
+    again = ["refjs", "sim", "app", failing.scenario, "--seed", str(seed), "--seeds", "1", "--verbose"]
     options = {
         "--release": args.profile and args.profile.number,
         "--without": ",".join(setup.without),
@@ -90,38 +115,25 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         "--stall-after": args.stall_after,
     }
     again += [str(word) for option in options.items() if option[1] for word in option]
-    again += [f"--args={args.args}"] if arguments else []
+    again += [f"--args={args.args}"] if setup.arguments else []
     if without := list_disabled_guarantees(setup):
         lines.append(f"These guarantees were off, as on nats-server: {', '.join(without)}.")
     lines += [] if args.verbose else [f"To see every event: {shlex.join(again)}"]
-    _print_failing_run(kind, describe_result(failing.result), seed, lines)
-    return choose_exit_code_of_run(failing.result)
+    verdict.print_headline()
+    console = make_console(soft_wrap=True)
+    for line in lines:
+        console.print(Text(escape_control_chars(line)))
 
 
-def _print_search_without_failure(args: Namespace, passed: int, seen: Observations) -> int:
-    used, is_inconclusive = sorted(seen.used_guarantees), 2 * seen.ended_early > passed
-    code = Exit.INCONCLUSIVE if is_inconclusive else Exit.PASSED
+def _print_search_without_failure(args: Namespace, verdict: Verdict, seen: Observations) -> None:
+    used = sorted(seen.used_guarantees)
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
         more = {name: value for name, value in optional.items() if value}
-        print(json.dumps({"verdict": "inconclusive" if is_inconclusive else "ok", "seeds": passed} | more))
-        return code
-    tried = format_count(passed, "seed")
-    headline = (
-        f"inconclusive: no assertion failed in {tried}"
-        if is_inconclusive
-        else f"passed: the application survived {tried}"
-    )
-    print_headline(make_console(), Kind.OK, headline)
+        print(json.dumps(verdict.as_json() | {"seeds": seen.passed} | more))
+        return
+    verdict.print_headline()
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
     for line in [*describe_remarks(seen.remarks), *describe_used_guarantees(used)]:
         print(escape_control_chars(line))
-    return code
-
-
-def _print_failing_run(kind: Kind, headline: str, seed: int, lines: Iterable[str]) -> None:
-    console = make_console(soft_wrap=True)
-    print_headline(console, kind, f"{headline} (seed {seed})")
-    for line in lines:
-        console.print(Text(escape_control_chars(line)))

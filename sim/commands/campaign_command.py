@@ -6,10 +6,8 @@ import shlex
 import sys
 from argparse import Namespace
 from collections import Counter
-from collections.abc import Iterator
 from contextlib import closing, nullcontext
 from pathlib import Path
-from time import perf_counter
 from typing import Final, final
 
 import msgspec
@@ -17,14 +15,15 @@ from rich.text import Text
 
 from refjs.core.types.units import SECOND
 from refjs.search.budget import Budget
-from refjs.support.exit_codes import Exit
-from refjs.support.headline import COLORS, print_headline
-from refjs.support.processes.pool import defer_signals, sigterm_as_interrupt
+from refjs.search.run import SearchRun
+from refjs.search.signals import defer_signals
+from refjs.support.headline import COLORS
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
-from sim.checkers.headline import choose_exit_code, describe_failure
-from sim.checkers.verdict import SEVERITY, Kind, seconds
+from sim.checkers.headline import describe_failure
+from sim.checkers.verdict import Kind, seconds
+from sim.commands.verdict_table import judge_runs
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.ignored_settings import print_ignored_settings
@@ -35,6 +34,7 @@ from sim.world.releases import Release
 
 SEEDS: Final = 100
 """The default number of runs in a campaign."""
+_UNLIMITED: Final = 1 << 40
 _FAILURES_SHOWN: Final = 20
 _NO_FAILURES: Final = (Kind.OK, Kind.ALLOWED_LOSS)
 
@@ -42,23 +42,23 @@ _NO_FAILURES: Final = (Kind.OK, Kind.ALLOWED_LOSS)
 def run_campaign(args: Namespace) -> int:
     """Run the seeds that have no saved result yet, and return the exit code of the worst verdict."""
     plan = _load_plan_and_set_scenario(args)
+    args.seeds = args.seeds or (None if args.until_failure or args.budget is not None else SEEDS)
     results = Results(args.out) if args.out else None
-    tally = _Tally(args)
-    started = perf_counter()
-    with sigterm_as_interrupt():
-        interrupted = any(
-            _run_seeds(args, plan, seeds, results, tally) for seeds in _generate_seed_batches(args, tally)
-        )
-        ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
+    with SearchRun(args.budget) as search:
+        tally = _Tally(args, search.budget)
+        with search.playing(args.scenario, args.seeds, unit="runs") as progress:
+            _run_seeds(args, plan, results, tally, progress)
+        rows = [tally.rows[seed] for seed in sorted(tally.rows)]
+        runs = Counter((row.kind, row.violated) for row in rows)
+        verdict = search.conclude(judge_runs(runs), format_count(len(rows), "run"))
+        verdict.print_headline(stderr=args.json)
         if args.json:
             tally.print_remaining_results()
         else:
-            _print_summary(ordered, args, tally.new, perf_counter() - started)
-        if interrupted:
-            print(escape_control_chars(_save_and_format_resume_hint(args, ordered)), file=sys.stderr)
-            return Exit.INTERRUPTED
-    kind = _worst_outcome(ordered)
-    return choose_exit_code(kind, _list_violated(ordered, kind)) if ordered else Exit.INCONCLUSIVE
+            _print_summary(rows, args, tally.new, search.elapsed_seconds)
+        if search.is_interrupted:
+            print(escape_control_chars(_save_and_format_resume_hint(args, rows)), file=sys.stderr)
+    return verdict.code
 
 
 def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
@@ -77,7 +77,7 @@ def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
 class _Tally:
     """The campaign's results so far. With ``--json``, results are printed in seed order as soon as possible."""
 
-    def __init__(self, args: Namespace) -> None:
+    def __init__(self, args: Namespace, budget: Budget) -> None:
         self.rows: dict[int, Row] = {}
         self.new = 0
         self.not_ok = 0
@@ -85,7 +85,7 @@ class _Tally:
         self._next: int = args.seed
         self._is_printed: bool = args.json
         self._until_failure: bool = args.until_failure
-        self._budget = Budget(args.budget)
+        self._budget = budget
 
     def should_stop(self) -> bool:
         """Return whether the budget is spent, or ``--until-failure`` is set and a run has failed.
@@ -113,58 +113,36 @@ class _Tally:
             print(msgspec.json.encode(self.rows[seed]).decode())
 
 
-def _generate_seed_batches(args: Namespace, tally: _Tally) -> Iterator[range]:
-    """Yield the ranges of seeds to run: the requested range, or ranges of doubling size until the search stops."""
-    if args.seeds or (not args.until_failure and args.budget is None):
-        args.seeds = args.seeds or SEEDS
-        yield range(args.seed, args.seed + args.seeds)
-        return
-    first, size = args.seed, SEEDS
-    while not tally.should_stop():
-        yield range(first, first + size)
-        # Each batch of seeds starts new worker processes, which takes about a second, so larger batches waste less
-        # time.
-        first, size = first + size, 2 * size
-
-
-def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Results | None, tally: _Tally) -> bool:
-    """Run the seeds that have no saved result, and add their results to ``tally`` and ``results``.
-
-    Return whether the user interrupted the campaign.
-    """
+def _run_seeds(args: Namespace, plan: Plan | None, results: Results | None, tally: _Tally, progress: Progress) -> None:
+    """Run the seeds that have no saved result, and add their results to ``tally`` and ``results``."""
+    seeds = range(args.seed, args.seed + (args.seeds or _UNLIMITED))
     if results:
         results.check_seeds_storable(seeds)
     known = results.find_completed_runs(args.scenario, seeds, args.profile, plan) if results else {}
     if known:
-        print(
-            escape_control_chars(f"Resuming: {len(known):,} of {len(seeds):,} runs are already in {args.out}"),
-            file=sys.stderr,
-        )
+        of_all = f" of {args.seeds:,}" if args.seeds else ""
+        print(escape_control_chars(f"Resuming: {len(known):,}{of_all} runs are already in {args.out}"), file=sys.stderr)
         for row in known.values():
             tally.add_run_result(row, is_new=False)
         tally.print_ready_results()
+        progress.advance(len(known))
     if tally.should_stop():
-        return False
-    missing = [seed for seed in seeds if seed not in known] if known else seeds
+        return
+    missing = (seed for seed in seeds if seed not in known)
     runs = campaign(args.scenario, missing, profile=args.profile, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
-    with results or nullcontext(), Progress(args.scenario, len(seeds), completed=len(known), unit="runs") as progress:
-        try:
-            with closing(runs):
-                for row in runs:
-                    with defer_signals():  # The file and the count of saved runs must agree.
-                        if results:
-                            results.add(row)
-                        tally.add_run_result(row)
-                    with progress.paused() if args.json else nullcontext():
-                        tally.print_ready_results()
-                    progress.advance()
-                    if tally.not_ok:
-                        progress.update(description=f"{args.scenario}, {tally.not_ok:,} failing")
-                    if tally.should_stop():
-                        break
-        except KeyboardInterrupt:
-            return True
-    return False
+    with results or nullcontext(), closing(runs):
+        for row in runs:
+            with defer_signals():  # The file and the count of saved runs must agree.
+                if results:
+                    results.add(row)
+                tally.add_run_result(row)
+            with progress.paused() if args.json else nullcontext():
+                tally.print_ready_results()
+            progress.advance()
+            if tally.not_ok:
+                progress.update(description=f"{args.scenario}, {tally.not_ok:,} failing")
+            if tally.should_stop():
+                break
 
 
 def _save_and_format_resume_hint(args: Namespace, rows: list[Row]) -> str:
@@ -192,31 +170,13 @@ def _release_arguments(profile: Release | None) -> list[str]:
     return ["--release", profile.number] if profile else []
 
 
-def _worst_outcome(rows: list[Row]) -> Kind:
-    return min((row.kind for row in rows), key=SEVERITY.index, default=Kind.OK)
-
-
-def _list_violated(rows: list[Row], kind: Kind) -> list[str]:
-    return [name for row in rows if row.kind is kind for name in row.violated]
-
-
 def _describe_row(row: Row) -> str:
     return "passed" if row.kind is Kind.OK else describe_failure(row.kind, row.violated)
-
-
-def _describe_campaign(rows: list[Row]) -> str:
-    """Return the headline, which names the worst harm and the number of runs that showed it."""
-    kind, runs = _worst_outcome(rows), format_count(len(rows), "run")
-    if kind is Kind.OK:
-        return f"passed: every checked property held in {runs}" if rows else "inconclusive: no run finished"
-    worst = describe_failure(kind, _list_violated(rows, kind))
-    return f"{worst} ({sum(_describe_row(row) == worst for row in rows):,} of {runs})"
 
 
 def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: float) -> None:
     console, wanted = make_console(soft_wrap=True), args.seeds or 0
     bad = [row for row in rows if row.kind is not Kind.OK]
-    print_headline(console, _worst_outcome(rows), _describe_campaign(rows))
     for row in bad[:_FAILURES_SHOWN]:
         said = f" {', '.join(row.violated)}: {row.finding}"
         console.print(Text.assemble((f"seed {row.seed}", COLORS[row.kind]), escape_control_chars(said)))

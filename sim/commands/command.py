@@ -120,6 +120,7 @@ def _add_app_command(commands: SubParsers) -> None:
         Exit.INVALID: "the input is invalid, or the application cannot be tested in this way",
         Exit.FAILED: "failed: an assertion or the command failed, main raised an exception, or a part stalled",
         Exit.INCONCLUSIVE: "inconclusive: most seeds ended early, no fault happened, or a failure did not recur",
+        Exit.INTERRUPTED: "interrupted; the output has what was found so far",
     }
     examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...' --level mild"]
     does = "run your own application under faults"
@@ -141,7 +142,11 @@ def _add_app_command(commands: SubParsers) -> None:
     search.add_argument("--stop-after", type=seconds, metavar="SECONDS", help=how)
     how = "how long a consumer or a watcher may stay behind after the last fault (default: 60)"
     search.add_argument("--stall-after", type=seconds, metavar="SECONDS", help=how)
-    add = parser.add_argument_group("Python", "run the application in simulated time").add_argument
+    how = "runs at a time (default: 1, because an application may use fixed ports or files; at most 64)"
+    search.add_argument("--jobs", type=make_count_parser(64), metavar="N", help=how)
+    python = parser.add_argument_group("Python", "run the application in simulated time")
+    _add_scheduler_option(python)
+    add = python.add_argument
     add("--args", metavar="WORDS", help="the program's own arguments, as in --args='-n 5 orders'")
     how = "search on if a fault makes main raise an exception other than an assertion"
     add("--only-assertions", action="store_true", help=how)
@@ -170,8 +175,6 @@ def _add_exec_options(parser: ArgumentParser) -> None:
     add("--port", type=make_count_parser(65_535), help="the first server's port, for a command with a fixed address")
     add("--fail-fast", action="store_true", help="stop at the first seed that fails")
     add("--kill", action="store_true", help="allow faults that kill the command with SIGKILL and start it again")
-    how = "runs at a time (default: 1, because a command may use fixed ports or files; at most 64)"
-    add("--jobs", type=make_count_parser(64), metavar="N", help=how)
     how = (
         "when a command that has not ended fails (default: 90 s plus three times the run without faults, and 600 s for"
         " that run or a saved plan)"
@@ -307,8 +310,7 @@ def _add_campaign_command(commands: SubParsers) -> None:
     _add_release_option(search)
     runs = parser.add_argument_group("workers and output")
     runs.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=_JOBS)
-    where = "the address of a Dask scheduler, such as tcp://host:8786"
-    runs.add_argument("--scheduler", default="", metavar="ADDRESS", help=where)
+    _add_scheduler_option(runs)
     where = "save the results to this .jsonl or .parquet file, or resume from it"
     runs.add_argument("--out", type=Path, metavar="FILE", help=where)
     vocabulary.add_json_option(runs, "print one line of JSON per run, in seed order")
@@ -342,6 +344,7 @@ def _add_explore_command(commands: SubParsers) -> None:
         " four start only while the CPU is less than 70%% busy"
     )
     search.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=jobs)
+    _add_scheduler_option(search)
     output = parser.add_argument_group("output")
     where = (
         "save plans in this folder, and resume from the plans in it; with --start, each finding gets a folder there"
@@ -405,6 +408,11 @@ def _add_real_server_options(parser: ArgumentParser) -> Options:
     real.add_argument("--upgrade-to", metavar="COMMAND", help=how)
     real.add_argument("--config", type=Path, metavar="FILE", help="give the servers the tuning settings of this file")
     return real
+
+
+def _add_scheduler_option(options: Options) -> None:
+    where = "simulate on the Dask cluster whose scheduler has this address, such as tcp://host:8786"
+    options.add_argument("--scheduler", default="", metavar="ADDRESS", help=where)
 
 
 def _add_verbose_option(options: Options) -> None:

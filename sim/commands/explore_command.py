@@ -6,6 +6,7 @@ import sys
 from argparse import Namespace
 from collections import Counter
 from contextlib import closing
+from itertools import islice
 from pathlib import Path
 from time import time_ns
 from typing import final
@@ -14,14 +15,13 @@ import msgspec
 from rich.text import Text
 
 from refjs.core.types.rng import Rng
-from refjs.search.budget import Budget
+from refjs.search.run import SearchRun
 from refjs.support.bad_input import BadInputError
-from refjs.support.exit_codes import Exit
-from refjs.support.headline import COLORS, print_headline
-from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.support.headline import COLORS
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from sim.checkers.headline import choose_exit_code, describe_failure
-from sim.checkers.verdict import SEVERITY, Kind
+from sim.checkers.headline import describe_failure
+from sim.checkers.verdict import Kind
+from sim.commands.verdict_table import judge_runs
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
 from sim.plans.seed_corpus import read_seed_corpus
@@ -45,27 +45,24 @@ def run_exploration(args: Namespace) -> int:
             raise BadInputError(
                 f"{name!r} cannot be explored with this core; these can: {', '.join(fuzzable_scenarios())}"
             )
-    with closing(Corpus(args.out)) as corpus:
+    with closing(Corpus(args.out)) as corpus, SearchRun(args.budget) as search:
         if corpus.entries:
             print(f"resuming from {format_count(len(corpus.entries), 'plan')} in {args.out}", file=sys.stderr)
         journal = _Journal(args, corpus)
-        with sigterm_as_interrupt(), Progress("exploring") as progress:
-            interrupted = False
-            try:
-                seed = time_ns() if args.seed is None else args.seed
-                generated = generate_plans(Rng(seed), corpus, scenarios, read_seed_corpus(), is_new=not corpus.entries)
-                with closing(explore(corpus, generated, jobs=args.jobs)) as runs:
-                    for run in runs:
-                        journal.record_run(run, progress)
-                        progress.update(description=journal.progress_summary())
-                        if journal.should_stop():
-                            break
-            except KeyboardInterrupt:
-                interrupted = True
-    if not args.json:
-        print_headline(make_console(), journal.worst_verdict(), journal.describe_verdict())
-        print(f"{journal.progress_summary()}; resume with: refjs sim explore --out {args.out}")
-    return Exit.INTERRUPTED if interrupted else journal.choose_exit_code()
+        with search.playing("exploring") as progress:
+            seed = time_ns() if args.seed is None else args.seed
+            generated = generate_plans(Rng(seed), corpus, scenarios, read_seed_corpus(), is_new=not corpus.entries)
+            plans = search.budget.limit(islice(generated, args.runs))
+            with closing(explore(corpus, plans, jobs=args.jobs, scheduler=args.scheduler)) as runs:
+                for run in runs:
+                    journal.record_run(run, progress)
+                    progress.update(description=journal.progress_summary())
+        journal.save_unshrunk_plans()
+        verdict = search.conclude(judge_runs(journal.runs), format_count(journal.runs.total(), "run"))
+        verdict.print_headline(stderr=args.json)
+        if not args.json:
+            print(f"{journal.progress_summary()}; resume with: refjs sim explore --out {args.out}")
+    return verdict.code
 
 
 @final
@@ -75,57 +72,36 @@ class _Journal:
     def __init__(self, args: Namespace, corpus: Corpus) -> None:
         self._args = args
         self._corpus = corpus
-        self._kinds: Counter[Kind] = Counter()
+        self.runs: Counter[tuple[Kind, tuple[str, ...]]] = Counter()
         self._files: Counter[str] = Counter()
-        self._violated: dict[Kind, set[str]] = {}
-        self._budget = Budget(args.budget)
-        self._shrinking = 0
+        self._shrinking: dict[str, Execution] = {}
 
     def record_run(self, run: Execution, progress: Progress) -> None:
         """Count a run, and report the run if it found a new violation.
 
         A failing plan is saved after it has been shrunk.
         """
-        if run.is_smallest:
-            self._shrinking -= 1
+        if run.shrunk_from:
+            del self._shrinking[run.shrunk_from]
             with progress.paused():
                 self._print_failing_run(run, self._save_failing_plan(run))
             return
-        self._kinds[run.kind] += 1
-        self._violated.setdefault(run.kind, set()).update(run.violated_properties)
+        self.runs[run.kind, run.violated_properties] += 1
         if run.is_new_failure:
-            self._shrinking += 1
+            self._shrinking[run.failure_signature] = run
             with progress.paused():
                 self._print_failing_run(run, None)
 
-    def should_stop(self) -> bool:
-        """Return whether the time or run limit is reached and every violation has been shrunk and reported."""
-        runs: int | None = self._args.runs
-        is_spent = runs is not None and self._kinds.total() >= runs
-        return (is_spent or self._budget.is_spent()) and not self._shrinking
-
-    def worst_verdict(self) -> Kind:
-        """Return the worst verdict on any run."""
-        return min(self._kinds, key=SEVERITY.index, default=Kind.OK)
-
-    def choose_exit_code(self) -> Exit:
-        """Return the exit code that goes with the headline."""
-        kind = self.worst_verdict()
-        return choose_exit_code(kind, self._violated.get(kind, ())) if self._kinds else Exit.INCONCLUSIVE
-
-    def describe_verdict(self) -> str:
-        """Return the headline of the search."""
-        if not self._kinds:
-            return "inconclusive: no run finished"
-        if (kind := self.worst_verdict()) is not Kind.OK:
-            return describe_failure(kind, self._violated[kind])
-        return f"passed: every checked property held in {format_count(self._kinds.total(), 'run')}"
+    def save_unshrunk_plans(self) -> None:
+        """Save the failing plans whose shrinking an interrupt has cut short."""
+        for run in self._shrinking.values():
+            self._print_failing_run(run, self._save_failing_plan(run))
 
     def progress_summary(self) -> str:
         """Return a one-line summary of the exploration's progress."""
-        failing = sum(times for kind, times in self._kinds.items() if kind not in (Kind.OK, Kind.ALLOWED_LOSS))
+        failing = sum(times for (kind, _), times in self.runs.items() if kind not in (Kind.OK, Kind.ALLOWED_LOSS))
         coverage = f"{len(self._corpus.hits):,} features covered by {format_count(len(self._corpus.entries), 'plan')}"
-        return f"{format_count(self._kinds.total(), 'run')}, {failing:,} failing; {coverage}"
+        return f"{format_count(self.runs.total(), 'run')}, {failing:,} failing; {coverage}"
 
     def _save_failing_plan(self, run: Execution) -> Path:
         name = run.violated_properties[0] if run.violated_properties else run.kind.value
@@ -155,4 +131,6 @@ class _Journal:
             return
         faults, publishes, _, _ = plan_size(run.plan)
         small = f"{format_count(faults, 'fault')} and {format_count(publishes, 'publish')}"
-        console.print(f"  shrunk to {small}; refjs sim run --plan {path} --story")
+        console.print(
+            f"  {'shrunk to' if run.shrunk_from else 'saved with'} {small}; refjs sim run --plan {path} --story"
+        )

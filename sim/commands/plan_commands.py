@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from refjs import __version__
+from refjs.search.run import SearchRun
 from refjs.support.exit_codes import Exit
 from refjs.support.headline import print_headline
 from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_text_file
@@ -173,15 +174,12 @@ def shrink_plan(args: Namespace) -> int:
     """Shrink a failing plan and show progress. If the user interrupts, keep the smallest plan found so far."""
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before shrinking, not after
-    with Progress("shrinking") as progress:
-        failing = _run_scenario_or_saved_plan(args)
-        best, interrupted = failing, False
-        try:
-            for shrunk in shrink(failing, run_plan):
-                best = shrunk.best
-                progress.update(description=_format_shrink_progress(shrunk))
-        except KeyboardInterrupt:
-            interrupted = True
+    with Progress("running the plan"):
+        best = failing = _run_scenario_or_saved_plan(args)
+    with SearchRun() as search, search.playing("shrinking") as progress:
+        for shrunk in shrink(failing, run_plan):
+            best = shrunk.best
+            progress.update(description=_format_shrink_progress(shrunk))
     plan = plan_with_result(best)
     if args.out:
         args.out.write_text(plan.dump(), encoding="utf-8")
@@ -191,9 +189,9 @@ def shrink_plan(args: Namespace) -> int:
         )
     else:
         _print_shrunk_plan(failing, best, args.out)
-    if interrupted:
+    if search.is_interrupted:
         print("Interrupted. This is the smallest plan found so far.", file=sys.stderr)
-    return Exit.INTERRUPTED if interrupted else choose_exit_code_of_run(best.result)
+    return Exit.INTERRUPTED if search.is_interrupted else choose_exit_code_of_run(best.result)
 
 
 def _run_scenario_or_saved_plan(args: Namespace) -> Run:

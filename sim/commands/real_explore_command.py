@@ -11,20 +11,22 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from time import monotonic, sleep, time_ns
-from typing import Any, Final, final
+from time import time_ns
+from typing import Final, final
 
 import msgspec
 
 from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
+from refjs.search.budget import Budget
+from refjs.search.run import SearchRun
+from refjs.search.verdict import Verdict
+from refjs.search.workers import Pool, ProcessPool
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
-from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, escape_control_chars
-from sim.campaigns.pool import Pool
-from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import SEVERITY
 from sim.commands.real_coverage import describe_coverage, list_doubts
+from sim.commands.verdict_table import judge_failure
 from sim.limits import INT64_MAX
 from sim.real.causes import list_fault_kinds_and_features
 from sim.real.fleet import Installation
@@ -33,8 +35,8 @@ from sim.real.processes import parse_command
 from sim.real.runner import parse_server_launch_options
 from sim.real.search.findings import Finding
 from sim.real.search.load import LoadGauge
-from sim.real.search.scheduler import Search
-from sim.real.search.trials import detect_server_version
+from sim.real.search.scheduler import Play, Search, run_play
+from sim.real.search.trials import Trial, detect_server_version
 from sim.wording import format_count, join_with_and
 
 _CLUSTERS_PER_CORE: Final = 12
@@ -49,15 +51,16 @@ _OBSTACLES_MAX: Final = 20
 
 def explore_real_servers(args: Namespace) -> int:
     """Search until a limit is reached or the user interrupts. Return the exit code of the worst confirmed finding."""
-    if args.scenario:
-        raise BadInputError("--scenario applies only to simulated servers; remove it or --start")
+    for name in ("scenario", "scheduler"):
+        if getattr(args, name):
+            raise BadInputError(f"--{name} applies only to simulated servers; remove it or --start")
     if args.control is not None and args.upgrade_to:
         raise BadInputError("--control cannot be combined with --upgrade-to; remove one of them")
     installation = parse_server_launch_options(args.start, args.upgrade_to or "", args.config)
     control_command = None if args.control is None else parse_command(args.control, "--control")
-    jobs = args.jobs or min(_CLUSTERS_MAX, _CLUSTERS_PER_CORE * (os.cpu_count() or 1))
-    seed, is_interrupted = time_ns() if args.seed is None else args.seed, False
-    with sigterm_as_interrupt(), TemporaryDirectory(prefix="refjs-search-") as work, Pool[Any](jobs) as pool:
+    args.jobs = args.jobs or min(_CLUSTERS_MAX, _CLUSTERS_PER_CORE * (os.cpu_count() or 1))
+    seed = time_ns() if args.seed is None else args.seed
+    with SearchRun() as run, TemporaryDirectory(prefix="refjs-search-") as work:
         installation = replace(installation, folder=Path(work))
         control = None if control_command is None else replace(installation, start=control_command)
         servers = [detect_server_version(installation)]
@@ -66,43 +69,36 @@ def explore_real_servers(args: Namespace) -> int:
         if control is not None:
             servers.append(_detect_control_version(control))
         oldest = min((_choose_profile(*each) for each in servers), key=lambda each: each.api_level)
+        pool = ProcessPool(run_play, args.jobs)
         search, folders = Search(pool, installation, control, oldest, seed), _Folders(args.out)
         versions = " against the control ".join(version for version, _ in servers)
         _print_to_stderr(f"searching version {versions} with seed {seed}; reports appear in {args.out}")
         if installation.tuning.ignored:
             _print_to_stderr(f"these settings of {args.config} are not used: {', '.join(installation.tuning.ignored)}")
-        try:
-            _run_search(args, search, pool, folders, jobs)
-        except KeyboardInterrupt:
-            is_interrupted = True
-        pool.request_stop()
-        while pool.pending:
-            search.process_next_result()
+        with run.playing("exploring") as progress, pool:
+            _run_search(args, search, pool, folders, progress)
+        search.merge_duplicates()
         folders.sync_findings_to_disk(search.findings.all)
-    for name, history in search.other_histories.items():
-        (args.out / f"other-{name}.jsonl").write_bytes(history)
-    doubts = list_doubts(search, args.runs)
-    print(_describe_verdict(search, doubts), file=sys.stderr if args.json else sys.stdout)
-    _print_findings(search, folders, as_json=args.json)
-    _print_to_stderr(describe_coverage(search, has_control=control is not None))
-    if is_interrupted:
-        return Exit.INTERRUPTED
-    if any(each.is_confirmed for each in search.findings.all):
-        return Exit.FAILED
-    if doubts:
+        for name, history in search.other_histories.items():
+            (args.out / f"other-{name}.jsonl").write_bytes(history)
+        doubts = list_doubts(search, args.runs)
+        verdict = run.conclude(_judge_search(search, doubts), format_count(search.played, "plan"))
+        verdict.print_headline(stderr=args.json)
+        _print_findings(search, folders, as_json=args.json)
+        _print_to_stderr(describe_coverage(search, has_control=control is not None))
+    if verdict.code is Exit.INCONCLUSIVE:
         _print_to_stderr(f"The result is inconclusive. {' '.join(doubts)}")
-        return Exit.INCONCLUSIVE
-    return Exit.PASSED
+    return verdict.code
 
 
-def _describe_verdict(search: Search, doubts: list[str]) -> str:
-    """Return the headline, which names the worst harm among the confirmed findings."""
+def _judge_search(search: Search, doubts: list[str]) -> Verdict:
+    """Return the verdict, which names the worst harm among the confirmed findings."""
     if harms := [each.report.harm for each in search.findings.all if each.is_confirmed]:
         worst = min(harms, key=lambda each: (SEVERITY.index(each.kind), list(HARM_TYPES).index(each.name)))
-        return describe_failure(worst.kind, [worst.example.partition(":")[0]])
+        return judge_failure(worst.kind, [worst.example.partition(":")[0]])._replace(code=Exit.FAILED)
     if doubts:
-        return "inconclusive: no finding was confirmed, but too little was examined"
-    return f"passed: no finding was confirmed in {format_count(search.played, 'plan')}"
+        return Verdict.inconclusive("no finding was confirmed, but too little was examined")
+    return Verdict.passed(f"no finding was confirmed in {format_count(search.played, 'plan')}")
 
 
 def _detect_control_version(control: Installation) -> tuple[str, bool]:
@@ -122,21 +118,27 @@ def _parse_version(version: str) -> list[int]:
     return [int(each) for each in re.findall(r"\d{1,9}", version)]
 
 
-def _run_search(args: Namespace, search: Search, pool: Pool[Any], folders: _Folders, jobs: int) -> None:
-    began, limit, gauge = monotonic(), INT64_MAX if args.budget is None else args.budget, LoadGauge()
-    with Progress("exploring") as progress:
-        while (spent := monotonic() - began) < limit:
-            while pool.has_result():
-                search.process_next_result()
-            if pool.pending < (jobs if gauge.can_start_another_cluster() else min(jobs, _CLUSTERS_MIN)):
-                search.start_next_task(args.runs or INT64_MAX, is_ending=spent > limit * (1 - _FINAL_SHARE))
-            if not pool.pending or (not search.played and search.obstacles.total() >= _OBSTACLES_MAX):
-                return
+def _run_search(
+    args: Namespace, search: Search, pool: Pool[Play, Trial], folders: _Folders, progress: Progress
+) -> None:
+    """Add one cluster each second while the machine has room. Near the end, replays get all clusters."""
+    budget, ending = Budget(args.budget), Budget(args.budget and args.budget * (1 - _FINAL_SHARE))
+    gauge, second = LoadGauge(), Budget(0)
+
+    def look_around() -> bool:
+        nonlocal second
+        if second.is_spent():
+            second = Budget(1)
+            most = args.jobs if gauge.can_start_another_cluster() else min(args.jobs, _CLUSTERS_MIN)
+            pool.capacity = min(most, pool.pending + 1)
+            search.merge_duplicates()
             folders.sync_findings_to_disk(search.findings.all)
-            progress.update(
-                description=f"{_format_search_summary(search)}; {format_count(pool.pending, 'cluster')} running"
-            )
-            sleep(1)
+            running = format_count(pool.pending, "cluster")
+            progress.update(description=f"{_format_search_summary(search)}; {running} running")
+        return budget.is_spent() or (not search.played and search.obstacles.total() >= _OBSTACLES_MAX)
+
+    tasks = (search.play_new_plan() for _ in range(args.runs or INT64_MAX))
+    search.loop.run(tasks, look_around, lambda: ending.is_spent() and search.loop.has_waiting_cases)
 
 
 @final

@@ -2,17 +2,40 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
+
 import msgspec
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refjs.search.verdict import Verdict as SearchVerdict
 from refjs.support.headline import COLORS, print_headline
 from refjs.support.terminal import escape_control_chars
-from sim.checkers.headline import describe_result
+from sim.checkers.headline import choose_exit_code, describe_failure, describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
-from sim.checkers.verdict import CheckResult, Kind, Verdict
+from sim.checkers.verdict import SEVERITY, CheckResult, Kind, Verdict
 from sim.histories.history import History
+from sim.wording import format_count
+
+
+def judge_failure(kind: Kind, violated: Iterable[str]) -> SearchVerdict:
+    """Return the verdict of a search whose worst run had this kind of verdict, and violated these properties."""
+    names = list(violated)
+    return SearchVerdict(choose_exit_code(kind, names), kind, describe_failure(kind, names))
+
+
+def judge_runs(runs: Counter[tuple[Kind, tuple[str, ...]]]) -> SearchVerdict:
+    """Return the worst harm of a search and its frequency. Runs are counted by verdict and violated properties."""
+    kind, total = min((kind for kind, _ in runs), key=SEVERITY.index, default=None), format_count(runs.total(), "run")
+    if kind is None:
+        return SearchVerdict.inconclusive("no run finished")
+    if kind is Kind.OK:
+        return SearchVerdict.passed(f"every checked property held in {total}")
+    worst = judge_failure(kind, (name for each, violated in runs if each is kind for name in violated))
+    alike = sum(times for run, times in runs.items() if run[0] is kind and describe_failure(*run) == worst.headline)
+    return worst._replace(headline=f"{worst.headline} ({alike:,} of {total})")
 
 
 def print_verdict(console: Console, result: CheckResult, *, verbose: bool = False) -> None:

@@ -4,22 +4,21 @@ from __future__ import annotations
 
 import re
 from argparse import Namespace
-from contextlib import nullcontext
 from pathlib import Path
 
 import msgspec
 
+from refjs.search.run import SearchRun
 from refjs.support.exit_codes import Exit
-from refjs.support.processes.pool import sigterm_as_interrupt
 from refjs.support.terminal import Progress, make_console
-from sim.campaigns.pool import Pool
+from sim.campaigns.pool import open_workers
 from sim.plans.plan import Plan
 from sim.whatif.failures import FAILURES, Failure
 from sim.whatif.inputs import read_stream_settings
 from sim.whatif.report import COMPARED_RELEASE, Report, Study
 from sim.whatif.settings import BadSettingsError, Load
 from sim.whatif.text import describe_model_validity, print_model_and_workload, print_report, print_summary
-from sim.whatif.trials import Trial
+from sim.whatif.trials import run_seeded_case
 from sim.world.releases import Release
 
 
@@ -41,8 +40,8 @@ def run_whatif(args: Namespace) -> int:
         args.plans.mkdir(parents=True, exist_ok=True)
     reports: list[Report] = []
     with (
-        sigterm_as_interrupt(),
-        nullcontext() if args.jobs == 1 else Pool[Trial](args.jobs) as pool,
+        SearchRun(),
+        open_workers(run_seeded_case, args.jobs) as workers,
         Progress("simulating failures", unit="runs") as progress,
     ):
         stages: list[int] = []
@@ -54,7 +53,7 @@ def run_whatif(args: Namespace) -> int:
                 progress.update(description="simulating failures and changed settings")
 
         seeds = range(args.seed, args.seed + args.seeds)
-        study = Study(failures, load, release, seeds, pool, planned, progress.advance, includes_refjs=args.json)
+        study = Study(failures, load, release, seeds, workers, planned, progress.advance, includes_refjs=args.json)
         for settings, notes in streams:
             report, plans = study.run_trials_and_build_report(settings, notes)
             reports.append(report)

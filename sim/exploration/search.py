@@ -1,15 +1,14 @@
-"""The fuzzing loop, which mutates the plans that added coverage and runs them on all cores."""
+"""The fuzzing loop, which mutates the plans that added coverage and shrinks the failures."""
 
 from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_record
 from functools import partial
 from heapq import heappop, heappush
 from itertools import islice
-from os import cpu_count
 from time import process_time
 from typing import Final, final
 
@@ -18,8 +17,10 @@ from msgspec.structs import replace
 
 from refjs import __version__
 from refjs.core.types.rng import Rng
+from refjs.search.loop import Loop, Task
+from refjs.search.workers import STOP_REQUESTED
 from refjs.support.core_build import COMPILED
-from sim.campaigns.pool import Pool
+from sim.campaigns.pool import open_workers
 from sim.checkers.verdict import Kind
 from sim.conformance_pass import conformance_plans
 from sim.exploration.corpus import Corpus
@@ -42,8 +43,6 @@ The fuzzer can mutate a plan from the seed corpus, mutate a plan that it found e
 """
 _SEED_SHARE, _PASS_SHARE, _GENERATED_SHARE = 45, 15, 40
 """The percentages of a new session's CPU time, until the seed corpus and the conformance pass have run."""
-_AHEAD: Final = 4
-"""The number of plans queued for each process."""
 _DETAILS: Final = re.compile(r"\([^)]*\)|\b[a-z]+\d+\S*|[\d.,]+")
 
 
@@ -60,8 +59,8 @@ class Execution(msgspec.Struct, frozen=True):
     """The number of coverage features that no earlier run had covered."""
     is_new_failure: bool = False
     """Whether no earlier run failed with a similar violation. Only the first failure of each kind is shrunk."""
-    is_smallest: bool = False
-    """Whether this run is the result of shrinking an earlier run."""
+    shrunk_from: str = ""
+    """If this run is the result of shrinking, the ``failure_signature`` of the original run."""
 
     @property
     def violated_properties(self) -> tuple[str, ...]:
@@ -93,8 +92,8 @@ def run_plan_with_coverage(plan: Plan) -> Execution:
 def shrink_plan(plan: Plan) -> Execution:
     """Return the smallest plan found within ``SHRINK_SECONDS`` that fails in the same way as ``plan``."""
     until = process_time() + SHRINK_SECONDS
-    (last,) = deque(shrink(_rerun_plan(plan), _rerun_plan, is_over=lambda: process_time() > until), maxlen=1)
-    return replace(_summarize_run(last.best, frozenset()), is_smallest=True)
+    steps = shrink(_rerun_plan(plan), _rerun_plan, is_over=lambda: process_time() > until or STOP_REQUESTED.is_set())
+    return _summarize_run(deque(steps, maxlen=1)[0].best, frozenset())
 
 
 def fuzzable_scenarios() -> list[str]:
@@ -156,34 +155,38 @@ def _estimated_cpu_seconds(plan: Plan) -> float:
 
 def explore(
     corpus: Corpus,
-    generated: Iterator[Plan],
+    generated: Iterable[Plan],
     *,
     jobs: int | None = None,
+    scheduler: str = "",
     playing: Callable[[Plan], Execution] = run_plan_with_coverage,
     shrinks: bool = True,
 ) -> Generator[Execution, None, None]:
     """Yield each run as it finishes. If ``shrinks`` is true, also yield a shrunk version of each new failure.
 
-    Closing the generator ends the exploration. By default, the exploration uses one process per core.
+    Closing the generator ends the exploration. ``jobs`` and ``scheduler`` select the workers.
     """
     known: set[str] = set()
-    with Pool[bytes](jobs) as pool:
-        for _ in range(_AHEAD * _worker_count(jobs)):
-            _submit_plan(pool, playing, next(generated))
-        while True:
-            execution = msgspec.json.decode(pool.next_result(), type=Execution)
-            if not execution.is_smallest:
-                execution = replace(
-                    execution,
-                    new=corpus.add_plan_if_new_coverage(execution.plan, execution.coverage, execution.cpu_seconds),
-                )
-                _submit_plan(pool, playing, next(generated))
-                if execution.has_unexcused_violation and execution.failure_signature not in known:
-                    known.add(execution.failure_signature)
-                    execution = replace(execution, is_new_failure=True)
-                    if shrinks:
-                        _submit_plan(pool, shrink_plan, execution.plan)
-            yield execution
+    finished = deque[Execution]()
+
+    def play_and_shrink(plan: Plan) -> Task[Callable[[], Execution], Execution, None]:
+        (played,) = yield [partial(playing, plan)]
+        new = corpus.add_plan_if_new_coverage(played.plan, played.coverage, played.cpu_seconds)
+        is_new_failure = played.has_unexcused_violation and played.failure_signature not in known
+        finished.append(replace(played, new=new, is_new_failure=is_new_failure))
+        if is_new_failure:
+            known.add(played.failure_signature)
+            for smallest in (yield [partial(shrink_plan, played.plan)] if shrinks else []):
+                finished.append(replace(smallest, shrunk_from=played.failure_signature))
+
+    with open_workers(_do_work, jobs, scheduler) as workers:
+        for _ in Loop(workers).take_turns(map(play_and_shrink, generated)):
+            while finished:
+                yield finished.popleft()
+
+
+def _do_work(work: Callable[[], Execution]) -> Execution:
+    return work()
 
 
 def _rerun_plan(plan: Plan) -> Run:
@@ -197,15 +200,3 @@ def _summarize_run(outcome: Run, coverage: frozenset[str]) -> Execution:
     plan = complete(scenario_named(outcome.scenario), outcome.seed, outcome.plan)
     plan = replace(plan, came_to=RecordedResult(result.kind, outcome.history.fingerprint(), violated, __version__))
     return Execution(plan, result.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
-
-
-def _worker_count(jobs: int | None) -> int:
-    return jobs or cpu_count() or 1
-
-
-def _submit_plan(pool: Pool[bytes], work: Callable[[Plan], Execution], plan: Plan) -> None:
-    pool.submit(partial(_run_encoded_plan, work, msgspec.json.encode(plan)))
-
-
-def _run_encoded_plan(work: Callable[[Plan], Execution], plan: bytes) -> bytes:
-    return msgspec.json.encode(work(msgspec.json.decode(plan, type=Plan)))

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, final
 
 import msgspec
 
-from sim.campaigns.pool import Pool
+from refjs.search.workers import InlineWorker, Workers
 from sim.plans.plan import Plan
 from sim.whatif.failures import Failure
 from sim.whatif.remedies import (
@@ -19,7 +19,16 @@ from sim.whatif.remedies import (
     rules_explaining_impact,
 )
 from sim.whatif.settings import Load, Provenance, Settings, Used
-from sim.whatif.trials import Case, Figure, Prediction, Trial, run_trials, summarise_impacts, worst_trial
+from sim.whatif.trials import (
+    Case,
+    Figure,
+    Prediction,
+    Trial,
+    run_seeded_case,
+    run_trials,
+    summarise_impacts,
+    worst_trial,
+)
 from sim.world.releases import Release
 
 COMPARED_RELEASE: Final = Release.NATS_2_15
@@ -79,7 +88,7 @@ class Study:
     load: Load
     release: Release
     seeds: range
-    pool: Pool[Trial] | None = None
+    workers: Workers[tuple[Case, int], Trial] = field(default_factory=lambda: InlineWorker(run_seeded_case))
     planned: Callable[[int], None] = lambda _runs: None
     advance: Callable[[], None] = lambda: None
     includes_refjs: bool = True
@@ -141,4 +150,4 @@ class Study:
 
     def _run_trials(self, cases: list[Case]) -> dict[Case, list[Trial]]:
         self.planned(len(cases) * len(self.seeds))
-        return run_trials(cases, self.seeds, self.pool, self.advance)
+        return run_trials(cases, self.seeds, self.workers, self.advance)

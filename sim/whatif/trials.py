@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import partial
+from itertools import product
 from math import inf
 from typing import Final, Generic, Literal, TypeVar, final
 
 import msgspec
 
-from sim.campaigns.pool import Pool
+from refjs.search.loop import play_each
+from refjs.search.workers import Workers
 from sim.histories.records import Failed
 from sim.plans.plan import Plan
-from sim.scenarios.scenario import collect_garbage, infrequent_gc, run
+from sim.scenarios.scenario import collect_garbage, run
 from sim.scenarios.whatif import whatif
 from sim.whatif.failures import FAILURES, START_MS, build_failure_plan
 from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_impact
@@ -74,6 +75,11 @@ class Prediction(msgspec.Struct, frozen=True):
         return spread
 
 
+def run_seeded_case(seeded: tuple[Case, int]) -> Trial:
+    """Simulate a case with a seed in a worker."""
+    return run_trial(*seeded)
+
+
 def run_trial(case: Case, seed: int) -> Trial:
     """Simulate a case once. Raise ``BadSettingsError`` if the simulated servers cannot serve its settings."""
     problem = "the clients never started"
@@ -93,20 +99,14 @@ def run_trial(case: Case, seed: int) -> Trial:
 
 
 def run_trials(
-    cases: Iterable[Case], seeds: range, pool: Pool[Trial] | None, advance: Callable[[], None]
+    cases: Iterable[Case], seeds: range, workers: Workers[tuple[Case, int], Trial], advance: Callable[[], None]
 ) -> dict[Case, list[Trial]]:
-    """Run every case with every seed, in ``pool`` or else in this process. ``advance`` is called after each run."""
+    """Run every case with every seed. ``advance`` is called after each run."""
     trials: dict[Case, list[Trial]] = {case: [] for case in cases}
-    tasks = [partial(run_trial, case, seed) for case in trials for seed in seeds]
-    if pool is not None:
-        for task in tasks:
-            pool.submit(task)
-    with infrequent_gc():
-        for task in tasks:
-            trial = task() if pool is None else pool.next_result()
-            trials[trial.case].append(trial)
-            advance()
-    return {case: sorted(found, key=lambda trial: trial.seed) for case, found in trials.items()}
+    for trial in play_each(workers, product(trials, seeds), in_order=True):
+        trials[trial.case].append(trial)
+        advance()
+    return trials
 
 
 def summarise_impacts(impacts: Sequence[Impact]) -> Prediction:

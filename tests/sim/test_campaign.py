@@ -7,7 +7,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from concurrent.futures import wait
 from contextlib import suppress
 from multiprocessing import active_children
@@ -19,10 +19,12 @@ from types import FrameType
 import pytest
 
 from refjs.cli.main import main
-from refjs.support.processes.pool import sigterm_as_interrupt
+from refjs.search.loop import play_each
+from refjs.search.run import SearchRun
 from sim.analysis.waits import longest_waits
+from sim.campaigns.pool import open_workers
 from sim.campaigns.results import BadResultsError, Results, Row, code_digest
-from sim.campaigns.runner import NoClusterError, campaign, play
+from sim.campaigns.runner import campaign, play
 from sim.checkers.verdict import Kind
 from sim.histories.records import Ended, Mark, Marked
 from sim.wording import format_count
@@ -57,9 +59,9 @@ def test_rows_are_printed_in_seed_order_as_runs_finish(
     """A row is printed as soon as its run and all earlier ones have finished."""
     printed: list[int] = []
 
-    def slow(name: str, seeds: list[int], **_: object) -> Generator[Row, None, None]:
+    def slow(name: str, seeds: Iterable[int], **_: object) -> Generator[Row, None, None]:
+        assert list(seeds) == [0, 1, 2]
         for seed in (1, 0, 2):
-            assert seed in seeds
             yield Row(name, seed, Kind.OK, (), "", "", 0, 0, 0.0, "")
             printed.append(capsys.readouterr().out.count("\n"))
 
@@ -206,7 +208,7 @@ def test_only_the_first_signal_interrupts_a_command(number: signal.Signals) -> N
     """A second signal must not interrupt the code that stops the workers and saves the results."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        with sigterm_as_interrupt():
+        with SearchRun():
             with pytest.raises(KeyboardInterrupt):
                 signal.raise_signal(number)
             signal.raise_signal(signal.SIGINT)
@@ -363,21 +365,20 @@ def test_losing_the_dask_scheduler_raises_a_clear_error() -> None:
         runs = campaign("raft_group", range(1, 500), scheduler=cluster.scheduler_address)
         next(runs)
         cluster.close()
-        with pytest.raises(NoClusterError, match="is no longer reachable"):
+        with pytest.raises(ConnectionError, match="is no longer reachable"):
             list(runs)
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore")  # Dask leaves sockets of killed workers open
 def test_run_that_kills_its_dask_worker_raises_a_clear_error() -> None:
-    """If memory is short, a run may kill every worker that tries it. That is reported without a traceback."""
+    """If memory is short, a run may kill the process that plays it. That is reported without a traceback."""
     distributed = pytest.importorskip("distributed")
-    from sim.campaigns.dask_cluster import run_on_cluster  # noqa: PLC0415 - which needs the package
-
-    once = pytest.importorskip("dask").config.set({"distributed.scheduler.allowed-failures": 0})
-    cluster = distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None)
-    with once, cluster, pytest.raises(ConnectionError, match="a run killed every worker that tried it"):
-        list(run_on_cluster(os._exit, [1], cluster.scheduler_address))
+    with (
+        distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None) as cluster,
+        open_workers(os._exit, None, cluster.scheduler_address) as workers,
+        pytest.raises(ConnectionError, match="a run killed the worker that tried it"),
+    ):
+        list(play_each(workers, [1]))
 
 
 @pytest.mark.parametrize("address", ["nonsense", "127.0.0.1:8786", "http://127.0.0.1:8786"])

@@ -6,7 +6,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatchcase
 from functools import partial
@@ -20,11 +20,11 @@ from refjs.conform.language.matching import Json, PatternError
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
 from refjs.core.types.profile import DEFAULT, Profile, profile
-from refjs.support.processes.pool import STOP_REQUESTED, WorkerPool, leave_process_group
+from refjs.search.signals import leave_process_group
+from refjs.search.workers import STOP_REQUESTED, ProcessPool
 from refjs.support.terminal import Progress
 
-_ConvertedChunk: TypeAlias = tuple[int, list[dict[str, Json] | None]]
-"""A worker's result: the index of the first test case that it converted, and the resulting vectors."""
+_ConvertedChunk: TypeAlias = list[dict[str, Json] | None]
 
 _CHUNK: Final = 50
 _NICE: Final = 10
@@ -109,19 +109,21 @@ def _convert_cases_to_vectors(cases: Sequence[Case], release: str) -> Iterator[I
     if len(cases) <= _FEW:
         yield (_case_to_vector_or_none(case, profile(release)) for case in cases)
         return
-    starts = range(0, len(cases), _CHUNK)
-    with WorkerPool[_ConvertedChunk](None, _detach_and_deprioritize_worker) as pool:
-        for start in starts:
-            pool.submit(partial(_convert_chunk_to_vectors, start, cases[start : start + _CHUNK], release))
-        yield _collect_vectors_in_order(pool, starts)
+    convert = partial(_convert_chunk_to_vectors, release)
+    with ProcessPool(convert, None, _detach_and_deprioritize_worker) as pool:
+        # All chunks start now, so that they are converted while other vectors run.
+        keys = [pool.start(cases[start : start + _CHUNK]) for start in range(0, len(cases), _CHUNK)]
+        yield _collect_vectors_in_order(pool, keys)
 
 
-def _collect_vectors_in_order(pool: WorkerPool[_ConvertedChunk], starts: range) -> Iterator[dict[str, Json] | None]:
-    finished: dict[int, list[dict[str, Json] | None]] = {}
-    for start in starts:
-        while start not in finished:
-            finished.update([pool.next_result()])
-        yield from finished.pop(start)
+def _collect_vectors_in_order(
+    pool: ProcessPool[Sequence[Case], _ConvertedChunk], keys: Sequence[Hashable]
+) -> Iterator[dict[str, Json] | None]:
+    finished: dict[Hashable, _ConvertedChunk] = {}
+    for key in keys:
+        while key not in finished:
+            finished.update(pool.collect())
+        yield from finished.pop(key)
 
 
 def _detach_and_deprioritize_worker() -> None:
@@ -130,8 +132,8 @@ def _detach_and_deprioritize_worker() -> None:
         os.nice(_NICE)  # The conversion must not slow down the server or the running vectors.
 
 
-def _convert_chunk_to_vectors(start: int, cases: Sequence[Case], release: str) -> _ConvertedChunk:
-    return start, [_case_to_vector_or_none(case, profile(release)) for case in cases if not STOP_REQUESTED.is_set()]
+def _convert_chunk_to_vectors(release: str, cases: Sequence[Case]) -> _ConvertedChunk:
+    return [_case_to_vector_or_none(case, profile(release)) for case in cases if not STOP_REQUESTED.is_set()]
 
 
 def _case_to_vector_or_none(case: Case, wanted: Profile) -> dict[str, Json] | None:

@@ -2,5 +2,4 @@
 
 - ``supervisor`` starts, signals and kills servers, and ``watchdog`` kills them if this process dies.
 - ``ports`` finds ports for them.
-- ``pool`` runs tasks in worker processes.
 """

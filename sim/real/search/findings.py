@@ -1,32 +1,32 @@
 """Confirms, shrinks and groups the failures of real clusters. This module starts no process.
 
 A play takes about a minute and fails only some of the time. The shrinker therefore tries all removals at once, and
-treats a passing play as weak evidence: the next round tries that removal again.
+treats a passing play as weak evidence: the next pass tries that removal again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec.structs import replace
 
-from refjs.search.confirmation import Counts, Side
+from refjs.search.confirmation import REPLAYS, Counts, Replays, Side
+from refjs.search.loop import Task
+from refjs.search.shrinking import Pace, shrink_failure
 from sim.checkers.verdict import Kind
-from sim.plans.actions import AddConsumer, AddStream
 from sim.plans.plan import Plan
 from sim.real.causes import list_fault_kinds_and_features
 from sim.real.report import Report
 from sim.real.search.trials import Trial
-from sim.shrinking import without_actions
+from sim.shrinking import Part, list_settings, without_parts
 
-REPLAYS: Final = 3
 _MAY_BE_LATE: Final = ("vanished", "undeleted", "bad-copy")
 """The safety violations that a server also shows while it is still catching up."""
 _HAS_ONE_CAUSE: Final = ("unnumbered",)
 """The harms that are so specific that the conditions of a plan do not matter."""
-_SHRINK_ROUNDS: Final = 3
+_SHRINK_PASSES: Final = 3
 _LOST_ROUNDS_MAX: Final = 5
 _NOT_COMPARED: Final = Counts(Side.CONTROL, 0, 0, 0)
 _NEEDED_SETTINGS: Final = ("ack_wait", "allow_atomic", "allow_rollup_hdrs", "deliver_subject", "deliver_group")
@@ -40,16 +40,14 @@ class OnControl(NamedTuple):
 
 
 Job: TypeAlias = Plan | OnControl | Report
-Rounds: TypeAlias = Generator[Sequence[Job], list[Trial], None]
+Rounds: TypeAlias = Task[Job, Trial, None]
 """Yields plans to play or reports whose scripts to run, and receives their trials in the same order."""
-_Part: TypeAlias = tuple[str, int]
-"""A removable part of a plan: ``fault``, ``action`` or the name of a setting, and its index."""
 
 
 @final
 @dataclass(slots=True, eq=False)
 class Finding:
-    """One harm, with the smallest play that has shown it. Each pair counts the failures and the attempts."""
+    """One harm, with the smallest play that has shown it."""
 
     number: int
     harm: str
@@ -58,8 +56,8 @@ class Finding:
     """The comparison with the control, if there is one."""
     similar: list[Plan] = field(default_factory=list)
     """The other generated plans whose failures are attributed to this finding."""
-    replays: tuple[int, int] = 0, 0
-    script_runs: tuple[int, int] = 0, 0
+    replays: Replays = field(default_factory=Replays)
+    script_runs: Replays = field(default_factory=Replays)
     has_recurred: bool = False
     """Whether a replay has shown the failure. With a control, the counts must prove it."""
     is_shrunk: bool = False
@@ -98,13 +96,13 @@ class Finding:
         sentences = []
         if self.counts is not None and self.counts.rounds:
             sentences.append(self.counts._replace(side=Side.NEITHER if self.is_shared else Side.CONTROL).describe())
-        elif self.replays[1]:
-            sentences.append("The failure recurred in {} of {} replays.".format(*self.replays))
+        elif self.replays.played:
+            sentences.append(self.replays.describe())
         else:
             sentences.append("This plan was not replayed.")
-        if self.script_runs[1]:
+        if self.script_runs.played:
             sentences.append("The script reproduced it in {} of {} attempts.".format(*self.script_runs))
-        if self.has_recurred and not self.replays[0]:
+        if self.has_recurred and not self.replays.recurred:
             sentences.append("The failure recurred with a larger plan.")
         if not self.is_shrunk:
             sentences.append("The plan may have steps that the failure does not need.")
@@ -129,7 +127,7 @@ class Finding:
         plan, counts = self.trial.plan, dict.fromkeys(harms or self.trial.reports, _NOT_COMPARED)
         first, lost = [self.trial], 0
         while lost < _LOST_ROUNDS_MAX and (first or any(each.needs_round for each in counts.values())):
-            candidate, control = first + (yield [OnControl(plan)] if first else [plan, OnControl(plan)])
+            candidate, control = *first, *(yield [OnControl(plan)] if first else [plan, OnControl(plan)])
             if candidate.obstacle or control.obstacle:
                 lost += 1
                 continue
@@ -140,16 +138,14 @@ class Finding:
                 )
             self.harm = max(counts, key=lambda name: (counts[name].is_proven, counts[name].needs_round))
             self.counts = best = counts[self.harm]
-            self.replays, self.has_recurred = (best.candidate - 1, best.rounds - 1), best.is_proven
+            self.replays, self.has_recurred = Replays(best.candidate - 1, best.rounds - 1), best.is_proven
 
     def _shrink_and_measure(self) -> Rounds:
         """With a control, the smaller plan replaces this one only after its own counts have proven the failure."""
         small = self if self.counts is None else Finding(self.number, self.harm, self.trial, _NOT_COMPARED)
-        for _ in range(_SHRINK_ROUNDS):
-            before = small.trial
-            yield from small.shrink_once()
-            if small.trial is before:
-                break
+        yield from shrink_failure(
+            self.trial, _list_removable_parts, small.play_without, Pace.ALL_AT_ONCE, _SHRINK_PASSES
+        )
         if small is self:
             self.is_shrunk = True
             yield from self._replay_and_count_failures()
@@ -164,38 +160,29 @@ class Finding:
         trials = yield [self.trial.plan] * REPLAYS
         failures, attempts = self._count_failed_and_valid_trials(trials)
         self.trial = next(filter(self._is_reproduced_by, trials), self.trial)
-        self.replays = self.replays[0] + failures, self.replays[1] + attempts
+        self.replays = Replays(self.replays.recurred + failures, self.replays.played + attempts)
         self.has_recurred |= failures > 0
 
-    def shrink_once(self) -> Rounds:
-        """Try the plan without each part, and then without all or half of the parts that proved unnecessary."""
-        plan = self.trial.plan
-        parts = list(_list_removable_plan_parts(plan))
-        trials = yield from self._play_smaller_plans([_remove_plan_parts(plan, [part]) for part in parts])
-        spare = [part for part, trial in zip(parts, trials, strict=True) if self._is_reproduced_by(trial)]
-        if len(spare) > 1:
-            portions = spare, spare, spare[::2], spare[1::2]
-            trials += yield from self._play_smaller_plans([_remove_plan_parts(plan, some) for some in portions])
-        if failed := [trial for trial in trials if self._is_reproduced_by(trial)]:
-            self.trial, self.replays = (
-                min(failed, key=lambda trial: len(list(_list_removable_plan_parts(trial.plan)))),
-                (0, 0),
-            )
+    def play_without(self, failing: Trial, removals: list[list[Part]]) -> Task[Job, Trial, list[Trial | None]]:
+        """Play smaller plans, and keep the smallest that fails at once, because the search may end at any time.
 
-    def _play_smaller_plans(self, plans: list[Plan]) -> Generator[Sequence[Job], list[Trial], list[Trial]]:
-        """Discard the failures that the control shows too, or shrinking could drift towards an old bug."""
-        trials = yield plans
-        failed = [at for at, trial in enumerate(trials) if self.counts is not None and self._is_reproduced_by(trial)]
-        for at, control in zip(failed, (yield [OnControl(plans[at]) for at in failed]), strict=True):
-            if control.obstacle or self._is_reproduced_by(control):
-                trials[at] = Trial(plans[at])
-        return trials
+        The failures that the control shows too are discarded, or shrinking could drift towards an old bug.
+        """
+        trials = yield [_remove_plan_parts(failing.plan, each) for each in removals]
+        failed = [each for each in trials if self._is_reproduced_by(each)]
+        if self.counts is not None:
+            controls = zip(failed, (yield [OnControl(each.plan) for each in failed]), strict=True)
+            failed = [each for each, control in controls if not (control.obstacle or self._is_reproduced_by(control))]
+        smallest = min([self.trial, *failed], key=lambda each: len(_list_removable_parts(each)))
+        if smallest is not self.trial:
+            self.trial, self.replays = smallest, Replays()
+        return [each if each in failed else None for each in trials]
 
     def _is_reproduced_by(self, trial: Trial) -> bool:
         return self.harm in trial.reports
 
-    def _count_failed_and_valid_trials(self, trials: list[Trial]) -> tuple[int, int]:
-        return sum(map(self._is_reproduced_by, trials)), sum(not trial.obstacle for trial in trials)
+    def _count_failed_and_valid_trials(self, trials: Sequence[Trial]) -> Replays:
+        return Replays(sum(map(self._is_reproduced_by, trials)), sum(not trial.obstacle for trial in trials))
 
 
 @final
@@ -240,27 +227,16 @@ def _list_safety_harms(trial: Trial) -> list[str]:
     return [name for name, each in trial.reports.items() if each.harm.kind is Kind.SAFETY]
 
 
-def _list_removable_plan_parts(plan: Plan) -> Iterator[_Part]:
-    yield from (("fault", index) for index in range(len(plan.faults)))
-    for index, action in enumerate(plan.clients or ()):
-        if index:  # The first action creates the stream.
-            yield "action", index
-        if isinstance(action, AddStream | AddConsumer):
-            yield from ((name, index) for name in action.config if name not in _NEEDED_SETTINGS)
+def _list_removable_parts(trial: Trial) -> list[Part]:
+    plan = trial.plan
+    faults = [("fault", index) for index in range(len(plan.faults))]
+    actions = [("action", index) for index in range(1, len(plan.clients or ()))]  # The first creates the stream.
+    return [*faults, *actions, *(each for each in list_settings(plan) if each[0] not in _NEEDED_SETTINGS)]
 
 
-def _remove_plan_parts(plan: Plan, parts: Sequence[_Part]) -> Plan:
+def _remove_plan_parts(plan: Plan, parts: Sequence[Part]) -> Plan:
     """Return a plan without some parts and the steps that depend on them. It heals right after its last step."""
-    actions = tuple(
-        replace(action, config={name: value for name, value in action.config.items() if (name, index) not in parts})
-        if isinstance(action, AddStream | AddConsumer)
-        else action
-        for index, action in enumerate(plan.clients or ())
-    )
-    faults = tuple(fault for index, fault in enumerate(plan.faults) if ("fault", index) not in parts)
-    less = replace(plan, faults=faults, clients=actions)
-    for index in sorted((index for kind, index in parts if kind == "action"), reverse=True):
-        less = without_actions(less, index, index + 1)
+    less = without_parts(plan, parts)
     ends = [*(each.at_ms + each.lasting_ms for each in less.faults), *(each.at_ms for each in less.clients or ())]
     saved = max(0, plan.heal_ms - max(ends) - 1)
     return replace(less, heal_ms=plan.heal_ms - saved, end_ms=plan.end_ms - saved)

@@ -13,8 +13,8 @@ from tempfile import TemporaryDirectory
 from time import monotonic
 from typing import Final, final
 
+from refjs.search.workers import STOP_REQUESTED
 from refjs.support.bad_input import BadInputError
-from refjs.support.processes.pool import STOP_REQUESTED
 from refjs.support.processes.supervisor import kill_group, launch_process
 from sim.checkers.verdict import Kind
 from sim.clients.real_time import Live
@@ -58,14 +58,14 @@ def _read_version_from_new_cluster(installation: Installation) -> tuple[str, boo
         return fleet.versions["n1"], fleet.is_nats_server
 
 
-def play_plan(installation: Installation, plan: Plan) -> Trial | None:
-    """Play a plan on a new cluster. Return None if the search stops first."""
+def play_plan(installation: Installation, plan: Plan) -> Trial:
+    """Play a plan on a new cluster."""
     try:
         with _use_temporary_folder(installation) as own, open_fleet(own, plan) as fleet:
             real = play_on_fleet(fleet, scenario_named(plan.scenario), plan, STOP_REQUESTED, ends_early=True)
             return find_harms_unless_stalled(real)
     except KeyboardInterrupt:
-        return None
+        return Trial(plan, obstacle="the search has ended")
     except (BadInputError, OSError) as error:
         return Trial(plan, obstacle=str(error))
 
@@ -84,7 +84,7 @@ def find_harms_unless_stalled(real: RealRun) -> Trial:
     return Trial(run.plan, reports, files | {"plan.yaml": run.plan.dump().encode()}, () if reports else violated)
 
 
-def run_reproduction_script(installation: Installation, plan: Plan, report: Report) -> Trial | None:
+def run_reproduction_script(installation: Installation, plan: Plan, report: Report) -> Trial:
     """Make one attempt with a report's script in an empty folder. The trial has the report if the harm occurred."""
     commands = [shlex.join(each) for each in (installation.start, installation.upgrade_to) if each]
     with _use_temporary_folder(installation) as own:
@@ -96,7 +96,7 @@ def run_reproduction_script(installation: Installation, plan: Plan, report: Repo
         code = process.poll()
         kill_group(process)
     if code not in (0, REPRODUCED):
-        return None if STOP_REQUESTED.is_set() else Trial(plan, obstacle="a reproduction script did not finish")
+        return Trial(plan, obstacle="a reproduction script did not finish")
     return Trial(plan, {report.harm.name: report} if code else {})
 
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections import deque
 from collections.abc import Callable
-from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from refjs.cli.main import main
+from refjs.search.workers import ThreadPool
 from sim.commands import real_explore_command
 from sim.plans.plan import Plan
 from sim.real.fleet import Installation
@@ -95,29 +93,6 @@ def test_smaller_plan_that_failed_only_once_does_not_replace_the_proven_one() ->
     assert (finding.is_confirmed, finding.trial.plan) == (True, LARGE)
 
 
-class InlinePool:
-    """Runs each task at once, in this process."""
-
-    def __init__(self) -> None:
-        self.results = deque[object]()
-
-    @property
-    def pending(self) -> int:
-        return len(self.results)
-
-    def submit(self, task: Callable[[], object]) -> None:
-        self.results.append(task())
-
-    def has_result(self) -> bool:
-        return bool(self.results)
-
-    def next_result(self) -> object:
-        return self.results.popleft()
-
-    def request_stop(self) -> None:
-        pass
-
-
 @pytest.mark.parametrize(
     ("candidate", "control", "code", "says"),
     [
@@ -148,8 +123,7 @@ def test_exit_code_follows_the_comparison(  # noqa: PLR0913, PLR0917 - four case
     monkeypatch.setattr(real_explore_command, "parse_command", lambda text, _option: text.split())
     monkeypatch.setattr("sim.real.runner.parse_command", lambda text, _option: text.split())
     monkeypatch.setattr(real_explore_command, "detect_server_version", lambda _: ("2.15.4", True))
-    monkeypatch.setattr(real_explore_command, "sleep", lambda _: None)
-    monkeypatch.setattr(real_explore_command, "Pool", {Any: lambda _jobs: nullcontext(InlinePool())})
+    monkeypatch.setattr(real_explore_command, "ProcessPool", lambda play, _jobs: ThreadPool(play, 1))
     servers = ["--start", "new {config}", "--control", "old {config}"]
 
     assert main(["sim", "explore", *servers, "--runs", "2", "--json", "--out", str(tmp_path)]) == code
