@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 
@@ -16,6 +15,8 @@ from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.traces.trace import Trace
 from refjs.search.confirmation import Counts, Side
+from refjs.search.loop import play_each
+from refjs.search.workers import ThreadPool
 
 
 def find_crash_log(command: str, traces: Sequence[Trace], is_over: Callable[[], bool] = lambda: False) -> str | None:
@@ -46,12 +47,12 @@ def examine_crash(
     culprit = bisect_to_fatal_trace(crash.suspects, partial(crashes, crashed))
     if culprit is None:
         return None, None
-    counts = Counts(Side.CANDIDATE if crash.is_control else Side.CONTROL, 0, 0, 0) if commands[1:] else None
-    with ThreadPoolExecutor(len(commands)) as pool:
-        while counts is not None and (not counts.rounds or counts.needs_round):
-            plays = pool.map(partial(crashes, traces=[culprit]), commands)
-            on_candidate, on_control = (each != counts.is_fix for each in plays)
-            counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
+    counts = None
+    if commands[1:]:
+        with ThreadPool(partial(crashes, traces=[culprit]), len(commands)) as pool:
+            counts = Counts(Side.CANDIDATE if crash.is_control else Side.CONTROL, 0, 0, 0).play_until_decided(
+                lambda: [each != crash.is_control for each in play_each(pool, commands, in_order=True)]
+            )
     if counts is None or (counts.is_proven and not counts.is_fix):
         culprit = shrink_while_failing(culprit, lambda trace: crashes(crashed, [trace]))
     return culprit, counts

@@ -30,11 +30,11 @@ from refjs.conform.reports.output import (
 )
 from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.terminal import print_finding_line
+from refjs.search.run import SearchRun
 from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.internal_error import InternalError
-from refjs.support.terminal import Progress
 
 _ABOUT: Final = (
     "A hunt detects the server's levels, and then plays random traces, generated cases and vectors. It reports each"
@@ -88,7 +88,6 @@ def run(args: argparse.Namespace, console: Console) -> int:
     baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
     minutes, seconds = divmod(int(args.budget), 60)
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"
-    progress = Progress(activity)
 
     def report(finding: Deviation) -> None:
         with progress.paused():
@@ -105,19 +104,20 @@ def run(args: argparse.Namespace, console: Console) -> int:
     )
     hunt.levels, hunt.strict, hunt.random_only = args.level, args.strict, args.random_only
     hunt.results.is_random_only = args.random_only
-    try:
-        with progress:
-            hunt.run(args.budget)
-    except KeyboardInterrupt:
-        hunt.results.interrupted = True
-        console.print("Interrupted. These are the results so far.")
-    except (TargetError, VectorError, OSError) as error:
-        if not hunt.results.failures:
-            write_junit_for_unreachable_server(args, error)
+    with SearchRun() as search:
+        try:
+            with search.playing(activity) as progress:
+                hunt.run(args.budget)
+        except (TargetError, VectorError, OSError) as error:
+            if not hunt.results.failures:
+                write_junit_for_unreachable_server(args, error)
+                raise
+            hunt.results.doubts.append("The hunt ended early.")
+            print_summary_and_write_files(args, hunt.results, console, reproduce_findings)
             raise
-        hunt.results.doubts.append("The hunt ended early.")
-        print_summary_and_write_files(args, hunt.results, console, reproduce_findings)
-        raise
-    except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
-        hunt.results.errors.append(InternalError.of("hunting", error))
-    return print_summary_and_write_files(args, hunt.results, console, reproduce_findings)
+        except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
+            hunt.results.errors.append(InternalError.of("hunting", error))
+        if search.is_interrupted:
+            hunt.results.interrupted = True
+            console.print("Interrupted. These are the results so far.")
+        return print_summary_and_write_files(args, hunt.results, console, reproduce_findings)

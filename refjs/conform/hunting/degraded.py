@@ -9,8 +9,7 @@ server is probably right.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from itertools import count
 from random import Random
@@ -31,10 +30,14 @@ from refjs.conform.language.matching import Json
 from refjs.conform.reports import failures
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
+from refjs.search.loop import Loop, Task
+from refjs.search.workers import ThreadPool
 
 Lanes: TypeAlias = Sequence[Sequence[Action]]
 Play: TypeAlias = Callable[[Layout, Lanes], list[list[Json]]]
 """Plays lanes on a new cluster, and returns their outcomes."""
+_Work: TypeAlias = tuple[Play, Layout, Lanes]
+_Played: TypeAlias = list[list[Json]] | TargetError
 
 _NEW_LANES: Final = 40
 _FAILED_MAX: Final = 3
@@ -97,7 +100,7 @@ class DegradedSearch:
         """The states that have no round in progress, in the order of their turns."""
         self._suspects: dict[str, dict[str, _Suspect]] = {each.name: {} for each in states}
         self._proven: set[tuple[str, str]] = set()
-        self.examined = self.played = self.dropped = 0
+        self.examined = self.played = self.dropped = self._failed = self._running = 0
         self.unproven_crashes: list[tuple[Counts, str]] = []
         """The counts and the log of each crash that the replays have not confirmed."""
 
@@ -108,39 +111,44 @@ class DegradedSearch:
 
     def run(self, at_once: int, wants_new: Callable[[], bool], is_over: Callable[[], bool]) -> None:
         """Play ``at_once`` rounds at a time. Raise ``TargetError`` if the first rounds all fail."""
-        running: dict[Future[list[list[Json]]], tuple[State, Lanes, Future[list[list[Json]]]]] = {}
-        failed = 0
-        with ThreadPoolExecutor(2 * at_once) as pool:
-            while True:
-                due = [each for each in self._waiting if wants_new() or self._suspects[each.name]]
-                for state in [] if is_over() else due[: at_once - len(running)]:
-                    self._waiting.remove(state)
-                    lanes = self._choose_lanes(state, _NEW_LANES if wants_new() else 0)
-                    ours, theirs = (pool.submit(play, state.layout, lanes) for play in self._plays)
-                    running[ours] = state, lanes, theirs
-                if not running:
-                    return
-                for ours in wait(running, return_when=FIRST_COMPLETED).done:
-                    state, lanes, theirs = running.pop(ours)
-                    self._waiting.append(state)
-                    if isinstance(crash := ours.exception(), ClusterCrashError):
-                        counts = Counts(Side.CONTROL, control=int(_has_crashed(theirs)))
-                        self._confirm_crash(state, lanes, crash.log, counts, is_over)
-                    try:
-                        self._judge_round(state, lanes, ours.result(), theirs.result())
-                    except TargetError:
-                        failed += 1
-                        if failed >= _FAILED_MAX and not self.played:
-                            raise
 
-    def _confirm_crash(self, state: State, lanes: Lanes, log: str, counts: Counts, is_over: Callable[[], bool]) -> None:
-        """Replay the lanes on both servers, and report the crash if the candidate crashes significantly more often."""
-        if (state.name, _CRASH) in self._proven:
+        def find_due_state() -> State | None:
+            return next((each for each in self._waiting if wants_new() or self._suspects[each.name]), None)
+
+        def generate_rounds() -> Iterator[Task[_Work, _Played, None]]:
+            while not is_over() and (state := find_due_state()):
+                yield self._play_round(state, self._choose_lanes(state, _NEW_LANES if wants_new() else 0), is_over)
+
+        def must_wait() -> bool:
+            return self._running >= at_once or (self._running > 0 and find_due_state() is None)
+
+        with ThreadPool(_play_or_return_error, 2 * at_once) as pool:
+            Loop(pool, together=2).run(generate_rounds(), must_wait=must_wait)
+
+    def _play_round(self, state: State, lanes: Lanes, is_over: Callable[[], bool]) -> Task[_Work, _Played, None]:
+        self._waiting.remove(state)
+        self._running += 1
+        ours, theirs = yield [(play, state.layout, lanes) for play in self._plays]
+        if isinstance(ours, ClusterCrashError) and (state.name, _CRASH) not in self._proven:
+            counts = Counts(Side.CONTROL, control=int(isinstance(theirs, ClusterCrashError)))
+            yield from self._confirm_crash(state, lanes, ours.log, counts, is_over)
+        self._waiting.append(state)
+        self._running -= 1
+        if isinstance(ours, list) and isinstance(theirs, list):
+            self._judge_round(state, lanes, ours, theirs)
             return
+        self._failed += 1
+        if self._failed >= _FAILED_MAX and not self.played:
+            raise next(each for each in (ours, theirs) if isinstance(each, TargetError))
+
+    def _confirm_crash(
+        self, state: State, lanes: Lanes, log: str, counts: Counts, is_over: Callable[[], bool]
+    ) -> Task[_Work, _Played, None]:
+        """Replay the lanes on both servers, and report the crash if the candidate crashes significantly more often."""
         while counts.needs_round and not is_over():
-            with ThreadPoolExecutor(2) as pool:
-                ours, theirs = (pool.submit(play, state.layout, lanes) for play in self._plays)
-            counts = counts.add_round(on_candidate=_has_crashed(ours), on_control=_has_crashed(theirs))
+            plays = yield [(play, state.layout, lanes) for play in self._plays]
+            on_candidate, on_control = (isinstance(each, ClusterCrashError) for each in plays)
+            counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
         if counts.is_proven:
             self._proven.add((state.name, _CRASH))
             self._report(replace(failures.failure_from_cluster_crash(_join_lanes(state, lanes), log), counts=counts))
@@ -186,8 +194,12 @@ class DegradedSearch:
             self._suspects[state.name].setdefault(symptom, _Suspect(trace, Counts(Side.UNASKED)))
 
 
-def _has_crashed(play: Future[list[list[Json]]]) -> bool:
-    return isinstance(play.exception(), ClusterCrashError)
+def _play_or_return_error(work: _Work) -> _Played:
+    play, layout, lanes = work
+    try:
+        return play(layout, lanes)
+    except TargetError as error:
+        return error
 
 
 def _ask_refjs(lane: ClusterTrace) -> Side:

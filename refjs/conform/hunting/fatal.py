@@ -56,12 +56,10 @@ class Culprit(NamedTuple):
 
 def count_crashes(culprit: Culprit, candidate: OwnedServer, control: OwnedServer, side: Side) -> Counts:
     """Play a trace that has crashed one server on both in rounds. ``side`` is the server that did not crash."""
-    counts = Counts(side, 0, 0, 0)
-    while not counts.rounds or counts.needs_round:
-        crashed = [_play_and_detect_crash(each, culprit.play, [culprit.trace]) for each in (candidate, control)]
-        on_candidate, on_control = (each != counts.is_fix for each in crashed)
-        counts = counts.add_round(on_candidate=on_candidate, on_control=on_control)
-    return counts
+    is_fix, servers = side is Side.CANDIDATE, (candidate, control)
+    return Counts(side, 0, 0, 0).play_until_decided(
+        lambda: [_play_and_detect_crash(each, culprit.play, [culprit.trace]) != is_fix for each in servers]
+    )
 
 
 def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Culprit | None:

@@ -7,18 +7,13 @@ three with restarts. Up to three more play traces on clusters. Meanwhile, the hu
 from __future__ import annotations
 
 import os
-import pickle
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import field
 from functools import partial
 from itertools import product
-from multiprocessing import get_context
-from multiprocessing.connection import Connection, wait
-from multiprocessing.process import BaseProcess
-from select import select
+from multiprocessing.connection import Connection
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -49,9 +44,9 @@ from refjs.conform.running.selection import Selection
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
+from refjs.search.processes import GRACE_SECONDS, Exited, Processes
 from refjs.support.internal_error import InternalError, catch_and_record_errors
 
-_SPAWN: Final = get_context("spawn")
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
 _TIMED_SHARE: Final = 0.12
@@ -74,10 +69,6 @@ _REPRODUCING_SHARE: Final = 0.08
 _REPRODUCING_MAX: Final = 45.0
 """The share of the budget that is kept for the reproductions, and its maximum in seconds."""
 _VECTORS_AT_ONCE: Final = 200
-_NEWS_MAX: Final = 2_000
-"""The number of bytes that fit into any pipe that is ready for writing."""
-_GRACE: Final = 20.0
-"""A search process is terminated if it overruns its deadline by this number of seconds."""
 
 
 @final
@@ -129,6 +120,7 @@ class Hunt:
     _location: str = ""
     """The URL that the search processes connect to, or an empty string if each process starts its own server."""
     _selection: Selection = field(default_factory=Selection)
+    _processes: Processes = field(default_factory=Processes)
     _is_stopping: bool = False
     _began: float = field(default_factory=time.monotonic)
 
@@ -153,22 +145,21 @@ class Hunt:
         self._location = url_with_port_placeholder(self.url) if self.command and operated.apart else self.url
         # Without a control, the reproductions run afterwards.
         end = self._began + seconds - (0 if self.control else min(_REPRODUCING_SHARE * seconds, _REPRODUCING_MAX))
-        searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
-                self._start_searches(searches, max(end, time.monotonic() + _LEAST))
+                self._start_searches(max(end, time.monotonic() + _LEAST))
             self._record_outcomes(decided, whole=False)
             # A vector with global subjects would capture the messages of the searches on the same server.
             last = [each for each in entries if not self.command and needs_global_subjects(each.vector)]
-            self._run_plain_vectors(searches, [each for each in entries if not any(each is one for one in last)])
+            self._run_plain_vectors([each for each in entries if not any(each is one for one in last)])
             if operated.apart:
-                self._finish_searches(searches, operated, max(end, self._began + _LEAST))
+                self._finish_searches(operated, max(end, self._began + _LEAST))
             else:
-                self._search_sequentially(searches, operated, max(end, time.monotonic() + _LEAST))
-            self._stop_searches(searches)
+                self._search_sequentially(operated, max(end, time.monotonic() + _LEAST))
+            self._stop_searches()
             self._run_non_restart_vectors(last, whole=True)
         finally:
-            self._stop_searches(searches)
+            self._stop_searches()
             self._record_outcomes(operated.close_and_skip_remaining())
             self.results.untried += [
                 f"The search {kind} was stopped before it finished." for kind in self._running.values()
@@ -181,18 +172,10 @@ class Hunt:
             if not self.command and self._selection.includes_jetstream:
                 self.results.untried.append("No trace restarted or configured the server, because that needs --start.")
 
-    def _stop_searches(self, searches: dict[Connection, BaseProcess]) -> None:
+    def _stop_searches(self) -> None:
         """Terminate the searches that are still running, and collect the results that they send as they exit."""
-        for process in searches.values():
-            process.terminate()
         self._is_stopping = True
-        try:
-            self._receive_search_messages(searches, time.monotonic() + _GRACE)
-        finally:
-            for connection, process in searches.items():
-                connection.close()
-                process.join()
-            searches.clear()
+        self._handle_messages(self._processes.stop())
 
     def _detect_levels_and_select_vectors(self) -> tuple[list[Entry], list[Outcome]]:
         """Detect the server's levels. Return the vectors that remain to be run, and the outcomes of the others."""
@@ -204,31 +187,31 @@ class Hunt:
         )
         return entries, decided
 
-    def _start_searches(self, searches: dict[Connection, BaseProcess], end: float) -> None:
+    def _start_searches(self, end: float) -> None:
         """Start all search processes, each on its own server if there is a start command."""
-        self._start_search_process(searches, Need.NOTHING, end)
-        self._start_search_process(searches, Need.TIME, end, share=_TIMED_SHARE)
-        self._start_cluster_searches(searches, end)
+        self._start_search_process(Need.NOTHING, end)
+        self._start_search_process(Need.TIME, end, share=_TIMED_SHARE)
+        self._start_cluster_searches(end)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
-                self._start_search_process(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
+                self._start_search_process(Need.RESTARTS, end, part, _RESTART_SHARE)
 
-    def _run_plain_vectors(self, searches: dict[Connection, BaseProcess], entries: Sequence[Entry]) -> None:
+    def _run_plain_vectors(self, entries: Sequence[Entry]) -> None:
         """Run the vectors that do not restart the server, and read the searches' results between the batches."""
         sample, others = split_into_sample_and_rest(entries, owned=bool(self.command))
         batches = [sample, *(others[at : at + _VECTORS_AT_ONCE] for at in range(0, len(others), _VECTORS_AT_ONCE))]
         for batch in batches:
             self._run_non_restart_vectors(batch, whole=batch is batches[-1])
-            self._receive_search_messages(searches, 0)
+            self._receive_search_messages(0)
 
-    def _finish_searches(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
+    def _finish_searches(self, operated: Operated, end: float) -> None:
         """Run the vectors that restart a server, and wait for the searches."""
         while len(operated) and time.monotonic() < end:
             self._run_restart_vector_batch(operated)
-            self._receive_search_messages(searches, 0)
-        self._receive_search_messages(searches, end + _GRACE)
+            self._receive_search_messages(0)
+        self._receive_search_messages(end + GRACE_SECONDS)
 
-    def _search_sequentially(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
+    def _search_sequentially(self, operated: Operated, end: float) -> None:
         """Run the searches one after another, because the start command can run only one server at a time."""
         while len(operated) and time.monotonic() < end:
             self._run_restart_vector_batch(operated)
@@ -236,8 +219,8 @@ class Hunt:
         for left, need in zip((3, 2, 1), STANDALONE, strict=True):
             now = time.monotonic()
             share = now + max((end - now) / left, _LEAST)
-            self._start_search_process(searches, need, share)
-            self._receive_search_messages(searches, share + _GRACE)
+            self._start_search_process(need, share)
+            self._receive_search_messages(share + GRACE_SECONDS)
 
     def _run_non_restart_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
         """Run test vectors that do not restart or reconfigure the server. ``whole`` is True for the last batch."""
@@ -301,15 +284,13 @@ class Hunt:
         """Return the number of seconds since the hunt started."""
         return round(time.monotonic() - self._began, 1)
 
-    def _start_search_process(
-        self, searches: dict[Connection, BaseProcess], need: Need, end: float, part: Part = Part.ALL, share: float = 1
-    ) -> None:
+    def _start_search_process(self, need: Need, end: float, part: Part = Part.ALL, share: float = 1) -> None:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
         if self._selection.is_empty or (need is not Need.NOTHING and not self._selection.includes_jetstream):
             return
         if self._location == IN_PROCESS:  # Traces get their expected replies from that same server.
             return
-        self._spawn_search(searches, self._plan_search(need, end, share)._replace(part=part))
+        self._spawn_search(self._plan_search(need, end, share)._replace(part=part))
 
     def _plan_search(self, need: Need, end: float, share: float) -> Search:
         seconds, cores = end - time.monotonic(), share * (os.cpu_count() or 1)
@@ -318,7 +299,7 @@ class Hunt:
         )
         return task._replace(random_only=self.random_only, cores=cores, control=self.control)
 
-    def _start_cluster_searches(self, searches: dict[Connection, BaseProcess], end: float) -> None:
+    def _start_cluster_searches(self, end: float) -> None:
         """Start the searches on clusters, or say why they do not run."""
         seconds, is_alone = end - time.monotonic(), self._selection.wanted == {Level.CLUSTERING}
         if not self.command or not self._selection.includes_clustering:
@@ -335,42 +316,30 @@ class Hunt:
             task = task._replace(selection=self._selection._replace(wanted=frozenset()))
             pairs = min(max((os.cpu_count() or 1) // 2, 1), _CLUSTER_PAIRS_MAX) if is_alone else 1
             for number, part in product(range(pairs), (Part.ALL, Part.FAULTS)):
-                self._spawn_search(searches, task._replace(part=part, seed=self.seed + number * _SEED_DISTANCE))
+                self._spawn_search(task._replace(part=part, seed=self.seed + number * _SEED_DISTANCE))
             if self.control and seconds >= _DEGRADED_SECONDS:
-                self._spawn_search(searches, task._replace(part=Part.DEGRADED))
+                self._spawn_search(task._replace(part=Part.DEGRADED))
             elif self.control:
                 self.results.untried.append("No trace ran on a degraded cluster. That needs a budget of ten minutes.")
 
-    def _spawn_search(self, searches: dict[Connection, BaseProcess], task: Search) -> None:
-        ours, theirs = _SPAWN.Pipe()
-        process = _SPAWN.Process(target=search, args=(task, theirs))
-        process.start()
-        theirs.close()
-        searches[ours], self._running[ours] = process, task.need.description
+    def _spawn_search(self, task: Search) -> None:
+        self._running[self._processes.start(partial(search, task))] = task.need.description
         self.results.searches.append(Searched(task.need.description, task.need.traces_for_a_pass))
 
-    def _receive_search_messages(self, searches: dict[Connection, BaseProcess], until: float) -> None:
+    def _receive_search_messages(self, until: float) -> None:
         """Process the searches' messages, until all searches have exited or no message arrives by ``until``."""
-        while searches:
-            described = wait(list(searches), max(until - time.monotonic(), 0))
-            if not described:
-                return
-            for connection in described:
-                assert isinstance(connection, Connection)
-                try:
-                    message = connection.recv()
-                except (EOFError, OSError):
-                    self._handle_process_exit(connection, searches.pop(connection))
-                else:
-                    self._handle_search_message(connection, message)
-                    _send_finding_to_other_searches(message, [each for each in self._running if each is not connection])
+        self._handle_messages(self._processes.receive(until))
 
-    def _handle_process_exit(self, connection: Connection, process: BaseProcess) -> None:
-        process.join()
-        if connection in self._running and not self._is_stopping:
-            kind = self._running.pop(connection)
-            error = f"its process exited with code {process.exitcode}"
-            self.results.errors.append(InternalError(f"searching {kind}", error, kind))
+    def _handle_messages(self, messages: Iterable[tuple[Connection, Message | Exited]]) -> None:
+        for sender, message in messages:
+            if not isinstance(message, Exited):
+                self._handle_search_message(sender, message)
+                if (news := _extract_news(message)) is not None:
+                    self._processes.offer_to_others(news, sender)
+            elif sender in self._running and not self._is_stopping:
+                kind = self._running.pop(sender)
+                error = f"its process exited with code {message.code}"
+                self.results.errors.append(InternalError(f"searching {kind}", error, kind))
 
     def _handle_search_message(self, connection: Connection, message: Message) -> None:
         match message:
@@ -443,14 +412,8 @@ class Hunt:
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")
 
 
-def _send_finding_to_other_searches(message: Message, others: Sequence[Connection]) -> None:
-    """Tell the other searches about a shrunk difference or a crash, so that they do not examine it again."""
-    news: Finding | Trace | None = message.trace if isinstance(message, Fatal) else None
+def _extract_news(message: Message) -> Finding | Trace | None:
+    """Return the shrunk difference or the crash in a message, which the other searches need not examine again."""
     if isinstance(message, Caught) and message.minimal:
-        news = message.finding._replace(ours={}, theirs={}, later=())
-    if news is None or len(data := pickle.dumps(news)) > _NEWS_MAX:
-        return
-    # A busy search may not read for a long time, and must not block this process.
-    for connection in select([], others, [], 0)[1] if os.name == "posix" else ():
-        with suppress(OSError):
-            connection.send_bytes(data)
+        return message.finding._replace(ours={}, theirs={}, later=())
+    return message.trace if isinstance(message, Fatal) else None

@@ -7,15 +7,16 @@ most of its time waiting. With a control, each trace is played on both servers, 
 
 from __future__ import annotations
 
-import time
-from collections import deque
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Hashable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from itertools import count
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
 
 from refjs.conform.hunting.symptoms import Signature, difference_signature, features_of_steps, has_symptom
 from refjs.conform.traces.control import has_candidate_behaviour
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
+from refjs.search.loop import Loop
 
 UNTIMED: Final = -2
 URGENT: Final = -1
@@ -28,13 +29,10 @@ At a slower speed, the result depends less on the server's internal scheduling. 
 two speeds of its own. ``URGENT`` is like ``FAST``, but does not wait for new traces. ``UNTIMED`` also ignores the times
 of the steps.
 """
-_PAUSE: Final = 0.05
-_NEW_EVERY: Final = 4
-"""A new task starts after at most this many plays of running tasks, so that shrinking cannot starve the search."""
 
 
 class Batch(NamedTuple):
-    """A non-empty list of traces to play at the same speed."""
+    """A list of traces to play at the same speed."""
 
     traces: Sequence[Trace]
     speed: int = FAST
@@ -107,15 +105,17 @@ def count_plays(trace: Trace, symptom: Signature, speed: int) -> Task[Finding | 
     return found._replace(counts=counts) if counts.is_proven else None
 
 
-@final
-class _Job:
-    """A batch of traces that is being played, and the task that waits for the results."""
+class _Play(NamedTuple):
+    """One play of a trace on one server."""
 
-    def __init__(self, task: Task[None], batch: Batch) -> None:
-        self.task = task
-        self.batch = batch
-        self.findings: dict[int, Finding | None] = {}
-        self.skipped: set[int] = set()
+    trace: Trace
+    speed: int
+    on_control: bool
+
+
+class _Outcome(NamedTuple):
+    finding: Finding | None = None
+    is_skipped: bool = False
 
 
 @final
@@ -128,73 +128,70 @@ class Scheduler:
         self.abandoned = 0
         """The number of traces whose play a failure of the server has cut short."""
         self.contrast = contrast
-        self._servers = 1 if contrast is None else 2
+        self._sides = (False,) if contrast is None else (False, True)
         self._comparison = comparison
-        self._waiting: deque[tuple[_Job, int]] = deque()
-        self._playing: dict[str, tuple[_Job, int]] = {}
+        self._playing: dict[Hashable, _Play] = {}
+        self._skipped: list[Hashable] = []
         self._fatal: list[frozenset[str]] = []
         """The requests, fields and headers used by each trace that has crashed the server.
 
         A later trace is skipped if it uses everything that one of the crashing traces used.
         """
+        arrivals = count(1)  # Confirming and shrinking go before new traces, and their latest round goes first.
+        self._loop = Loop[_Play, _Outcome](
+            self, rank=lambda play: (0 if play.speed == FAST else -next(arrivals),), together=len(self._sides)
+        )
 
     def run(
         self,
-        tasks: Iterator[Task[None]],
+        tasks: Iterable[Task[None]],
         is_over: Callable[[], bool] = lambda: False,
         must_wait: Callable[[], bool] = lambda: False,
     ) -> None:
         """Run ``tasks`` until all have finished or ``is_over`` returns True. No task starts while ``must_wait``."""
-        has_more, turns = True, 0
-        while not is_over():
+        self._loop.run(map(self._play_on_each_server, tasks), is_over, must_wait)
+
+    def add_task(self, task: Task[None]) -> None:
+        """Start a task that follows up on a result."""
+        self._loop.add_task(self._play_on_each_server(task))
+
+    def _play_on_each_server(self, task: Task[None]) -> Generator[list[_Play], Sequence[_Outcome], None]:
+        sides = len(self._sides)
+        with suppress(StopIteration):
+            batch = next(task)
             while True:
-                if self._waiting and self._comparison.has_room(self._waiting[0][0].batch.speed):
-                    self._start_trace(*self._waiting.popleft())
-                    turns += 1
-                    if turns % _NEW_EVERY:
-                        continue
-                if not has_more or not self._comparison.has_room(FAST) or must_wait():
-                    break
-                task = next(tasks, None)
-                has_more = task is not None
-                if task is not None:
-                    self._start_new_task(task)
-            if not self._playing:
-                if not has_more and not self._waiting:
-                    return
-                time.sleep(0 if self._waiting else _PAUSE)
-                continue
-            for name, finding in self._comparison.turn().items():
-                job, index = self._playing.pop(name)
-                self.played += index % self._servers == 0
-                self._record_result_and_resume(job, index, finding)
+                outcomes = yield [_Play(trace, batch.speed, side) for trace in batch.traces for side in self._sides]
+                # A play on one server proves nothing if the other one was skipped.
+                skipped = {at // sides for at, each in enumerate(outcomes) if each.is_skipped}
+                found = [None if at // sides in skipped else each.finding for at, each in enumerate(outcomes)]
+                if self.contrast is not None and not batch.is_separate:
+                    found = list(map(self.contrast, found[::2], found[1::2]))
+                batch = task.send(found)
 
-    def _start_new_task(self, task: Task[None]) -> None:
-        """Start a task, and play its first trace ahead of the traces that wait."""
-        waiting, self._waiting = self._waiting, deque()
-        self.resume_task(task)
-        new, self._waiting = self._waiting, waiting
-        for _ in range(min(len(new), self._servers)):
-            self._start_trace(*new.popleft())
-        self._waiting += new
+    def has_room(self, case: _Play | None = None) -> bool:
+        """Tell the loop whether a play may start."""
+        return not self._skipped and self._comparison.has_room(FAST if case is None else case.speed)
 
-    def resume_task(self, task: Task[None], findings: Sequence[Finding | None] | None = None) -> None:
-        """Start or resume ``task``, and queue the next batch of traces that the task yields.
+    def start(self, case: _Play) -> Hashable:
+        """Start a play for the loop, unless its trace resembles one that has crashed the server."""
+        if self._fatal and any(map(features_of_steps(case.trace.steps).issuperset, self._fatal)):
+            self._skipped.append(object())
+            return self._skipped[-1]
+        key = self._comparison.begin(case.trace, case.speed, on_control=case.on_control)
+        self._playing[key] = case
+        return key
 
-        ``findings`` holds the results of the task's previous batch, and is None if the task has not started yet.
-        """
-        try:
-            job = _Job(task, next(task) if findings is None else task.send(findings))
-        except StopIteration:
-            return
-        # Confirming and shrinking go before new traces.
-        queue = self._waiting.extend if job.batch.speed == FAST else self._waiting.extendleft
-        queue((job, index) for index in range(len(job.batch.traces) * self._servers))
+    def collect(self) -> Mapping[Hashable, _Outcome]:
+        """Give the loop the outcomes of the plays that have ended."""
+        if self._skipped:
+            return {self._skipped.pop(): _Outcome(is_skipped=True)}
+        ended = self._comparison.turn()
+        self.played += sum(not self._playing.pop(key).on_control for key in ended)
+        return {key: _Outcome(finding) for key, finding in ended.items()}
 
     def running(self) -> Sequence[Trace]:
         """Return the traces that have started and not ended."""
-        plays = {(id(job), index // self._servers): job for job, index in self._playing.values()}
-        return [job.batch.traces[position] for (_, position), job in plays.items()]
+        return list({id(play.trace): play.trace for play in self._playing.values()}.values())
 
     def recover(self, comparison: Comparison, fatal: Trace | None) -> None:
         """Continue with a new ``comparison`` after a server failure.
@@ -204,14 +201,14 @@ class Scheduler:
         """
         self.close()  # Delete the streams of the running traces, which still exist if the server was only busy.
         self._comparison = comparison
-        playing, self._playing = list(self._playing.values()), {}
         if fatal is None:
-            self.abandoned += sum(index % self._servers == 0 for _, index in playing)
-            for job, index in playing:
-                self._skip_trace(job, index)
+            self.abandoned += sum(not play.on_control for play in self._playing.values())
+            self._skipped = self._loop.list_running_keys()
         else:
             self.skip_similar_to_crash(fatal)
-            self._waiting += playing
+            self._skipped.clear()
+            self._loop.requeue_running_cases()
+        self._playing.clear()
 
     def skip_similar_to_crash(self, fatal: Trace) -> None:
         """Skip the traces that resemble one that has crashed the server."""
@@ -220,25 +217,3 @@ class Scheduler:
     def close(self) -> None:
         """Abort the running traces and delete their streams."""
         self._comparison.close()
-
-    def _start_trace(self, job: _Job, index: int) -> None:
-        position, on_control = divmod(index, self._servers)
-        trace = job.batch.traces[position]
-        if self._fatal and any(map(features_of_steps(trace.steps).issuperset, self._fatal)):
-            self._skip_trace(job, index)
-        else:
-            self._playing[self._comparison.begin(trace, job.batch.speed, on_control=on_control > 0)] = (job, index)
-
-    def _skip_trace(self, job: _Job, index: int) -> None:
-        job.skipped.add(index // self._servers)
-        self._record_result_and_resume(job, index, None)
-
-    def _record_result_and_resume(self, job: _Job, index: int, finding: Finding | None) -> None:
-        job.findings[index] = finding
-        if len(job.findings) < len(job.batch.traces) * self._servers:
-            return
-        # A play on one server proves nothing if the other one was skipped.
-        found = [None if at // self._servers in job.skipped else job.findings[at] for at in sorted(job.findings)]
-        if self.contrast is not None and not job.batch.is_separate:
-            found = list(map(self.contrast, found[::2], found[1::2]))
-        self.resume_task(job.task, found)

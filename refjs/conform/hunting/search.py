@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import sys
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -166,11 +165,8 @@ def search(task: Search, out: Connection) -> None:
             while out.poll():
                 yield out.recv()
 
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C and stops the searches.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     try:
-        with suppress(ConnectionError):  # The parent has stopped listening.
-            Searcher(task, out.send, receive).run()
+        Searcher(task, out.send, receive).run()
     finally:  # The end of a search cuts its last traces short.
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         delete_own_streams([] if task.command else [task.url])

@@ -46,6 +46,7 @@ from refjs.conform.traces.trace import (
     needs_cluster,
     setups_of,
 )
+from refjs.search.shrinking import Pace, shrink_failure
 
 _PACE: Final = 15
 _SETTLE: Final = 300
@@ -77,7 +78,7 @@ class _Edit(NamedTuple):
 
 
 def shrink_finding_trace(
-    finding: Finding, *, is_urgent: bool = True, has_control: bool = False
+    finding: Finding, *, slow_pace: Pace = Pace.ALL_AT_ONCE, has_control: bool = False
 ) -> Task[Finding | None]:
     """Return the finding with the smallest trace that still shows the same difference.
 
@@ -85,7 +86,7 @@ def shrink_finding_trace(
     headers and pauses are removed from the remaining steps.
 
     Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
-    With ``is_urgent``, a slow trace is shrunk in fewer rounds, at the cost of more traces in each.
+    ``slow_pace`` applies to the others, because a round with a restart or an election takes seconds.
     With a control, the result is inconclusive if the machine is too busy.
     """
     trace, symptom = finding.trace, difference_signature(finding)
@@ -95,10 +96,11 @@ def shrink_finding_trace(
     elif steps and restart_or_timing_requirement(trace) is not Need.NOTHING:
         (plain,) = yield from _play_versions([Trace(steps=steps, end=trace.end)], UNTIMED, symptom)
         if has_symptom(plain, symptom):
-            small = yield from _shrink_at_speed(plain, UNTIMED)
+            small = yield from _shrink_at_speed(plain, UNTIMED, Pace.SIZE_BY_SIZE)
             if found := (yield from _confirm_symptom(small, symptom, has_control=has_control)):
                 return found
-    small = yield from _shrink_at_speed(finding, URGENT, is_urgent=is_urgent)
+    is_slow = has_restarts(finding.trace) or needs_cluster(finding.trace)
+    small = yield from _shrink_at_speed(finding, URGENT, slow_pace if is_slow else Pace.SIZE_BY_SIZE)
     return (yield from _confirm_symptom(small, symptom, has_control=has_control)) or (
         yield from _confirm_symptom(trace, symptom, has_control=has_control)
     )
@@ -141,24 +143,25 @@ def _play_versions(traces: Sequence[Trace], speed: int, symptom: Signature) -> T
     return findings
 
 
-def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -> Task[Trace]:
+def _shrink_at_speed(finding: Finding, speed: int, pace: Pace) -> Task[Trace]:
     """Shrink a trace at ``speed``."""
     small, symptom = finding, difference_signature(finding)
+
+    def play_without(failing: Finding, removals: list[list[_Edit]]) -> Task[list[Finding | None]]:
+        size, versions = _measure_trace(failing.trace), [_apply_edits(failing.trace, each) for each in removals]
+        smaller = {at: each for at, each in enumerate(versions) if _measure_trace(each) < size}
+        found = dict(zip(smaller, (yield from _play_versions([*smaller.values()], speed, symptom)), strict=True))
+        return [found[at] if has_symptom(found.get(at), symptom) else None for at in range(len(versions))]
+
     idle = [
         _Edit(index, _STEP)
         for index, step in enumerate(finding.trace.steps)
         if is_read_only_or_refused(step, finding) and getattr(step, "lane", "") != finding.mismatch.lane
     ]
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
-        (found,) = yield from _play_versions([_apply_edits(finding.trace, idle)], speed, symptom)
-        small = found if has_symptom(found, symptom) else small
-    for choose in (_generate_step_removal_edits, _generate_simplifying_edits):
-        size = None
-        while size != _trace_size_sort_key(small.trace):
-            size = _trace_size_sort_key(small.trace)
-            is_slow = has_restarts(small.trace) or needs_cluster(small.trace)
-            attempt = _apply_edits_in_two_rounds if is_slow and is_urgent else _apply_edits_keeping_symptom
-            small = yield from attempt(small, symptom, list(choose(small.trace)), speed)
+        small = (yield from play_without(finding, [idle]))[0] or small
+    for list_edits in (_list_step_removals, _list_simplifying_edits):
+        small = yield from shrink_failure(small, list_edits, play_without, pace)
     return small.trace
 
 
@@ -177,7 +180,7 @@ def shrink_while_failing(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
             failing.append(candidate)
         return finding(candidate) if candidate in failing else None
 
-    task = shrink_finding_trace(finding(trace), is_urgent=False)
+    task = shrink_finding_trace(finding(trace), slow_pace=Pace.SIZE_BY_SIZE)
     try:
         batch = next(task)
         while True:
@@ -187,73 +190,20 @@ def shrink_while_failing(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
         return trace if found is None else found.trace
 
 
-def _apply_edits_keeping_symptom(
-    finding: Finding, symptom: Signature, edits: Sequence[_Edit], speed: int
-) -> Task[Finding]:
-    """Apply to the trace those edits after which the server still shows the same difference.
-
-    The edits are first tried all together, then in halves, and so on down to one edit at a time.
-    """
-    trace, done = finding.trace, list[_Edit]()
-    size = len(edits)
-    while edits:
-        portions = [edits[start : start + size] for start in range(0, len(edits), size)]
-        findings = yield from _play_versions([_apply_edits(trace, [*done, *each]) for each in portions], speed, symptom)
-        helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if has_symptom(found, symptom)]
-        if len(helpful) > 1:
-            together = [edit for portion, _ in helpful for edit in portion]
-            (found,) = yield from _play_versions([_apply_edits(trace, [*done, *together])], speed, symptom)
-            helpful = [(together, found)] if has_symptom(found, symptom) else helpful[:1]
-        for portion, found in helpful:
-            done += portion
-            finding = found
-            edits = [edit for edit in edits if edit not in portion]
-        if size == 1:
-            break
-        size = (size + 1) // 2
-    return finding
-
-
-def _apply_edits_in_two_rounds(
-    finding: Finding, symptom: Signature, edits: Sequence[_Edit], speed: int
-) -> Task[Finding]:
-    """Apply many of the edits after which the server still shows the same difference, in only two rounds.
-
-    A round with a restart or an election takes seconds, however many traces it has. The first round therefore tries
-    groups of edits of several sizes. Of the groups that kept the difference, the second round tries the first two
-    together, the first three together, and so on.
-    """
-    if not edits:
-        return finding
-    trace, sizes = finding.trace, sorted({len(edits), (len(edits) + 3) // 4, 1}, reverse=True)
-    portions = [edits[start : start + size] for size in sizes for start in range(0, len(edits), size)]
-    findings = yield from _play_versions([_apply_edits(trace, portion) for portion in portions], speed, symptom)
-    combined: list[list[_Edit]] = []
-    for portion, found in zip(portions, findings, strict=True):
-        done = combined[-1] if combined else []
-        further = [edit for edit in portion if edit not in done]
-        if further and has_symptom(found, symptom):
-            finding = finding if combined else found
-            combined.append([*done, *further])
-    if len(combined) > 1:
-        findings = yield from _play_versions([_apply_edits(trace, each) for each in combined[1:]], speed, symptom)
-        finding = next((found for found in reversed(findings) if has_symptom(found, symptom)), finding)
-    return finding
-
-
-def _trace_size_sort_key(trace: Trace) -> tuple[int, int, int]:
+def _measure_trace(trace: Trace) -> tuple[int, int, int]:
     return len(trace.steps), sum(len(msgspec.json.encode(step)) for step in trace.steps), trace.end
 
 
-def _generate_step_removal_edits(trace: Trace) -> Iterator[_Edit]:
-    """Yield the removal of each step. Set-ups are removed only all together, because each depends on the last."""
-    yield from (
-        _Edit(index, _STEP)
-        for index in reversed(range(len(trace.steps)))
-        if not is_server_config_step(trace.steps[index])
-    )
-    if setups_of(trace) and not any(step.account for step in trace.steps):
-        yield _Edit(-1, _SETUPS)
+def _list_step_removals(finding: Finding) -> list[_Edit]:
+    """Return the removal of each step. Set-ups are removed only all together, because each depends on the last."""
+    steps = finding.trace.steps
+    edits = [_Edit(index, _STEP) for index in reversed(range(len(steps))) if not is_server_config_step(steps[index])]
+    has_spare_setups = setups_of(finding.trace) and not any(step.account for step in steps)
+    return [*edits, _Edit(-1, _SETUPS)] if has_spare_setups else edits
+
+
+def _list_simplifying_edits(finding: Finding) -> list[_Edit]:
+    return list(_generate_simplifying_edits(finding.trace))
 
 
 def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:

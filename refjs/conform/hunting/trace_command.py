@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import time
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -19,20 +18,22 @@ from refjs.conform.connections.redaction import Secrets
 from refjs.conform.flags import SERVER_EXIT_CODES, START_HELP
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
-from refjs.conform.hunting.campaign import Campaign, Source
+from refjs.conform.hunting.campaign import Campaign, CampaignState, Source
 from refjs.conform.hunting.check import shrink_findings
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.known_differences import find_known_difference
 from refjs.conform.language.limits import MAX_SEED, bounded_int_parser
 from refjs.conform.owned import OwnedServer
+from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import TraceError, has_restarts
-from refjs.search.budget import Budget
+from refjs.search.run import SearchRun
+from refjs.search.verdict import Verdict
 from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
-from refjs.support.terminal import Progress, escape_control_chars
+from refjs.support.terminal import escape_control_chars
 
 _MAX_TRACES: Final = 1_000_000
 _SHRUNK: Final = 5
@@ -54,6 +55,7 @@ _EXIT_CODES: Final = SERVER_EXIT_CODES | {
     Exit.PASSED: "no difference was confirmed",
     Exit.FAILED: "the server differs from refjs; each difference is printed as a trace that you can save and replay",
     Exit.TRACES_INTERRUPTED: "interrupted; with --state, the same command resumes the run",
+    Exit.INCONCLUSIVE: "no trace could be compared, for example because the machine was too busy",
 }
 _START_HELP: Final = (
     f"start the server with COMMAND, which must use an empty store. {START_HELP}. With --consumers, each trace restarts"
@@ -61,8 +63,8 @@ _START_HELP: Final = (
     " restarts needs this option"
 )
 _SUMMARY: Final = (
-    "a summary (seed, played, same, different, untold for inconclusive, doubtful for unfinished, seconds, kinds and"
-    " differences; with --streams or --consumers, different lists trace numbers instead of counting them)"
+    "a summary (verdict, seed, played, same, different, untold for inconclusive, doubtful for unfinished, seconds,"
+    " kinds and differences; with --streams or --consumers, different lists trace numbers instead of counting them)"
 )
 
 
@@ -100,30 +102,35 @@ def run(args: argparse.Namespace, console: Console) -> int:
     if args.url is None and args.start is None:
         raise TraceError("Pass the server's URL with --server, or a command with --start.")
     source, count = _build_trace_source_from_args(args)
-    began, target = time.monotonic(), Target(args.url, at_first=100)
+    target = Target(args.url, at_first=100)
     campaign = Campaign(source, args.seed, None if args.file else args.state)
     if args.file is not None:
         target = target._replace(factors=UNSTRETCHED)
-    found, interrupted = None, False
-    try:
-        with ExitStack() as stack, Progress("Playing traces", count if args.budget is None else None) as progress:
+    found = None
+    with SearchRun(args.budget) as search:
+        with search.playing("Playing traces", count if args.budget is None else None) as progress, ExitStack() as stack:
             if args.start is not None:
                 server = stack.enter_context(OwnedServer(args.start, args.url))
                 target = target._replace(url=server.target).with_owned_server(server)
-            campaign.run(target, count, progress, Budget(args.budget))
+            campaign.run(target, count, progress, search.budget)
             found = _shortest_finding_per_symptom(campaign.findings)
             if found and not args.no_shrink and args.file is None:
                 progress.update(description="Shrinking the differences")
                 found[:_SHRUNK] = shrink_findings(target, found[:_SHRUNK])
-    except KeyboardInterrupt:
-        interrupted = True
-    _report_findings(
-        args, console, campaign, found or _shortest_finding_per_symptom(campaign.findings), time.monotonic() - began
-    )
-    if interrupted:
-        console.print(f"Interrupted.{' Run the same command again to resume.' if args.state else ''}")
-        return Exit.TRACES_INTERRUPTED
-    return Exit.FAILED if campaign.state.different else Exit.PASSED
+        found = found or _shortest_finding_per_symptom(campaign.findings)
+        return _report_findings(args, console, campaign.state, found, search)
+
+
+def _judge_traces(state: CampaignState, found: Sequence[Finding], search: SearchRun) -> Verdict:
+    traces = format_count_with_noun(state.played - len(state.doubtful), "trace")
+    if state.different:
+        kinds = ", ".join(each.mismatch.kind for each in found[:_SHRUNK])
+        verdict = Verdict.failed(f"the server differs from refjs in {len(state.different):,} of {traces} ({kinds})")
+    elif state.untold and not state.same:
+        verdict = Verdict.inconclusive(f"none of {traces} could be compared with refjs")
+    else:
+        verdict = Verdict.passed(f"no difference was confirmed in {traces}")
+    return search.conclude(verdict, traces)
 
 
 def _build_trace_source_from_args(args: argparse.Namespace) -> tuple[Source, int]:
@@ -157,24 +164,29 @@ def _shortest_finding_per_symptom(findings: Sequence[Finding]) -> list[Finding]:
 
 
 def _report_findings(
-    args: argparse.Namespace, console: Console, campaign: Campaign, found: Sequence[Finding], seconds: float
-) -> None:
-    state, secrets = campaign.state, Secrets.from_target(args.url, args.start)
+    args: argparse.Namespace, console: Console, state: CampaignState, found: Sequence[Finding], search: SearchRun
+) -> Exit:
+    verdict, secrets = _judge_traces(state, found, search), Secrets.from_target(args.url, args.start)
     for finding in found:
         lines = secrets.redact(describe_finding(finding)).split("\n")
         console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
+    verdict._replace(headline=secrets.redact(verdict.headline)).print_headline(stderr=console.stderr)
     console.print(f"Traces: {state}.", soft_wrap=True)
     if args.json is not None:
-        summary = msgspec.structs.asdict(state)
+        summary = verdict.as_json() | {"verdict": verdict.word} | msgspec.structs.asdict(state)
         if args.streams is None and args.consumers is None:
             # With --random or a file, the summary has only a count instead of the list of trace numbers.
             summary["different"] = len(state.different)
-        summary["seconds"] = round(seconds, 1)
+        summary["seconds"] = round(search.elapsed_seconds, 1)
         summary["kinds"] = [each.mismatch.kind for each in found]
         summary["differences"] = [
             {"trace": msgspec.to_builtins(each.trace), **each.mismatch._asdict()} for each in found
         ]
         vocabulary.write_json(args.json, json.dumps(secrets.redact_json(summary), indent=2) + "\n")
+    if not search.is_interrupted:
+        return verdict.code
+    console.print(f"Interrupted.{' Run the same command again to resume.' if args.state else ''}")
+    return Exit.TRACES_INTERRUPTED
 
 
 def describe_finding(finding: Finding) -> str:

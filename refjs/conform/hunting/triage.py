@@ -37,6 +37,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
+from refjs.search.shrinking import Pace
 
 _SHRINKING: Final = 8
 """The maximum number of traces to minimise concurrently. One minimised trace often explains other differences."""
@@ -148,13 +149,13 @@ class Triage:
     def _replay_without_cause(self, difference: _Difference, cause: Cause) -> None:
         trace = trace_avoiding_known_bug(difference.finding, cause) if difference.turns else None
         if trace is not None:
-            self._scheduler.resume_task(self._play_and_examine_trace(difference.case, trace, difference.turns))
+            self._scheduler.add_task(self._play_and_examine_trace(difference.case, trace, difference.turns))
 
     def _confirm_shortest_in_group(self, group: _Group) -> None:
         """Start to confirm the shortest trace of a group, unless the group has a confirmed difference already."""
         if group.seen and not group.confirming and group.confirmed is None:
             group.seen.sort(key=lambda each: -each.steps)
-            self._scheduler.resume_task(self._confirm_difference(group, group.seen.pop()))
+            self._scheduler.add_task(self._confirm_difference(group, group.seen.pop()))
 
     def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
@@ -188,12 +189,12 @@ class Triage:
             is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
             if is_free and group.confirmed is not None:
                 self._shrinking[group.symptom] = group
-                self._scheduler.resume_task(self._shrink_difference(group, group.confirmed))
+                self._scheduler.add_task(self._shrink_difference(group, group.confirmed))
 
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         finding = truncate_after_difference(difference.finding)
-        # Urgent shrinking ends sooner, but uses more CPU time.
-        found = yield from shrink_finding_trace(finding, is_urgent=not group.is_fix, has_control=self._has_control)
+        pace = Pace.SIZE_BY_SIZE if group.is_fix else Pace.ALL_AT_ONCE  # The latter is quicker, but uses more CPU time.
+        found = yield from shrink_finding_trace(finding, slow_pace=pace, has_control=self._has_control)
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None
