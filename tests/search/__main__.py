@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import sys
 
-from tests.search.exit_codes import Exit, describe_error
+from refjs.support.exit_codes import Exit
+from tests.search.errors import describe_error
 
 
 def main() -> Exit:
@@ -18,7 +19,7 @@ def main() -> Exit:
         return Exit.INTERRUPTED
     except Exception as error:  # noqa: BLE001 (Python would exit with 1, which means that a trace failed)
         print(f"The search could not run: {describe_error(error)}", file=sys.stderr)
-        return Exit.INCOMPLETE
+        return Exit.INTERNAL_ERROR
 
 
 if __name__ == "__main__":

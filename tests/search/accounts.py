@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import accumulate, count
 from pathlib import Path
@@ -35,14 +36,15 @@ def search(binary: Path, seed: int, seconds: float, folder: Path) -> Outcome:
     began, seeds, pairs, failures = time.monotonic(), count(seed), Pairs(), list[str]()
     # A life in a cluster is slow, and only operator mode has tiers.
     shares = [(1 + (each.size > 1)) * (1 + each.is_operated) for each in SETUPS]
-    for setup, share in zip(SETUPS, accumulate(shares), strict=True):
-        for deployments in _deploy_for_each_life(binary, setup, began + seconds * share / sum(shares)):
-            life = draw_life(setup, life_seed := next(seeds))
-            found = find_first_difference(deployments, life)
-            played = life if found is None else life[: found.position + 1]
-            pairs.add({str(setup), *(step[0] for step in played)})
-            if found is not None:
-                path = folder / f"accounts-{setup}-{life_seed}.json"
-                path.write_text(json.dumps({"steps": played, **found._asdict()}), encoding="utf-8")
-                failures.append(f"{path}: {played[-1]} gave {found.ours}, and on nats-server {found.theirs}")
+    with suppress(KeyboardInterrupt):
+        for setup, share in zip(SETUPS, accumulate(shares), strict=True):
+            for deployments in _deploy_for_each_life(binary, setup, began + seconds * share / sum(shares)):
+                life = draw_life(setup, life_seed := next(seeds))
+                found = find_first_difference(deployments, life)
+                played = life if found is None else life[: found.position + 1]
+                pairs.add({str(setup), *(step[0] for step in played)})
+                if found is not None:
+                    path = folder / f"accounts-{setup}-{life_seed}.json"
+                    path.write_text(json.dumps({"steps": played, **found._asdict()}), encoding="utf-8")
+                    failures.append(f"{path}: {played[-1]} gave {found.ours}, and on nats-server {found.theirs}")
     return Outcome("accounts", next(seeds) - seed, pairs, failures)

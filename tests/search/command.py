@@ -7,29 +7,32 @@ exit codes:
   0    every selected judge examined traces, and no trace failed
   1    a trace failed
   2    the arguments are invalid
-  3    no trace failed, but a judge could not run or judged no trace
-  130  the search was interrupted
+  5    the search itself had an error
+  6    no trace failed, but a judge could not run or judged no trace
+  130  the search was interrupted, and has printed what it had found
 """
 
 from __future__ import annotations
 
 import argparse
 import secrets
-import signal
-import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from importlib import import_module
-from multiprocessing import Pipe, Process
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final
 
 from refjs.conform.traces import trace
+from refjs.search.processes import Exited, Processes
+from refjs.search.run import SearchRun
+from refjs.search.verdict import Verdict
+from refjs.support.exit_codes import Exit
 from refjs.testing.peer import RealServer, built_nats_server
 from tests.released_server import build_nats_server
-from tests.search import in_process, oracle
-from tests.search.exit_codes import Exit, describe_error
+from tests.search import in_process
+from tests.search.errors import describe_error
 from tests.search.in_process import Outcome
 from tests.search.judge import Judge
 from tests.search.pairs import Pairs
@@ -65,13 +68,22 @@ def run_command() -> Exit:
     folder.mkdir(parents=True, exist_ok=True)
     print(f"Searching with seed {seed} for {args.minutes:g} minutes.", flush=True)
     names = list(dict.fromkeys(args.judge or _DEFAULT))
-    return report_outcomes(_run_judges(names, seed, 60 * args.minutes, folder), folder)
+    outcomes: list[Outcome] = []
+    with SearchRun() as search:
+        with search.playing("Judging traces"):
+            for outcome in _run_judges(names, seed, 60 * args.minutes, folder, search):
+                outcomes.append(outcome)  # noqa: PERF402 (an interrupt must keep the outcomes so far)
+        verdict = search.conclude(
+            report_outcomes(outcomes, folder), f"{sum(each.traces for each in outcomes):,} traces"
+        )
+        verdict.print_headline()
+    return verdict.code
 
 
 def _replay_trace(name: str, saved: trace.Trace, seed: int) -> Exit:
     if name in _WITH_SERVER and (obstacle := build_nats_server()):
         print(f"{name} could not run: {obstacle}")
-        return Exit.INCOMPLETE
+        return Exit.INCONCLUSIVE
     with _open_judge(name) as judge:
         verdict = in_process.decide(judge, saved, seed)
     if verdict.failure:
@@ -81,7 +93,7 @@ def _replay_trace(name: str, saved: trace.Trace, seed: int) -> Exit:
         return Exit.FAILED
     if not verdict.judged.steps:
         print(f"{name} judged no step of the trace.")
-        return Exit.INCOMPLETE
+        return Exit.INCONCLUSIVE
     print("The trace passes.")
     return Exit.PASSED
 
@@ -99,41 +111,41 @@ def _open_judge(name: str) -> Iterator[Judge]:
         yield import_module(f"tests.search.{name}").JUDGE
 
 
-def _run_judges(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
+def _run_judges(names: list[str], seed: int, seconds: float, folder: Path, search: SearchRun) -> Iterator[Outcome]:
     """Run the judges. A judge that depends on real time gets the machine to itself."""
-    outcomes: list[Outcome] = []
     if set(names) & set(_WITH_SERVER) and (obstacle := build_nats_server()):
-        outcomes = [Outcome(name, 0, Pairs(), [], obstacle) for name in names if name in _WITH_SERVER]
+        yield from (Outcome(name, 0, Pairs(), [], obstacle) for name in names if name in _WITH_SERVER)
         names = [name for name in names if name not in _WITH_SERVER]
     local = [name for name in names if name in _IN_PROCESS]
     share = seconds / (bool(local) + sum(name in names for name in _IN_REAL_TIME) or 1)
-    outcomes += _run_workers(local, seed, share, folder)
-    if "oracle" in names:
-        outcomes.append(oracle.search(built_nats_server(), seed, share, folder))
-    if "accounts" in names:
-        outcomes.append(import_module("tests.search.accounts").search(built_nats_server(), seed, share, folder))
-    return outcomes
+    yield from _run_in_processes(local, seed, share, folder)
+    for name in _IN_REAL_TIME:
+        if name in names and not search.is_interrupted:
+            yield import_module(f"tests.search.{name}").search(built_nats_server(), seed, share, folder)
 
 
-def _run_workers(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
-    """Run each judge in its own process. A pool would lose every outcome if one of its processes died."""
-    with ExitStack() as stack:
-        workers: list[tuple[str, Process, Connection]] = []
+def _run_in_processes(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
+    """Run each judge in its own process. After an interrupt, each one sends what it has found."""
+    processes, received = Processes(), dict[Connection, Outcome]()
+    judges: dict[Connection, str] = {}
+
+    def record(messages: Iterable[tuple[Connection, Outcome | Exited]]) -> None:
+        for sender, message in messages:
+            if isinstance(message, Exited):
+                ended = f"Its process ended with exit code {message.code}."
+                received.setdefault(sender, Outcome(judges[sender], 0, Pairs(), [], ended))
+            else:
+                received[sender] = message
+
+    with suppress(KeyboardInterrupt):
         for name in names:
-            receiver, sender = Pipe(duplex=False)
-            worker = Process(target=_send_outcome, args=(name, seed, seconds, folder, sender))
-            with sender:
-                worker.start()
-            stack.enter_context(receiver)
-            stack.callback(worker.join)
-            stack.callback(worker.terminate)
-            workers.append((name, worker, receiver))
-        return [_receive_outcome(*each) for each in workers]
+            judges[processes.start(partial(_send_outcome, name, seed, seconds, folder))] = name
+        record(processes.receive())
+    record(processes.stop())
+    return [received[each] for each in judges if each in received]
 
 
 def _send_outcome(name: str, seed: int, seconds: float, folder: Path, sender: Connection) -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent handles Ctrl-C, and terminates the workers.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # The exception lets a judge stop its nats-server.
     try:
         with _open_judge(name) as judge:
             outcome = in_process.search(judge, seed, seconds, folder)
@@ -142,18 +154,8 @@ def _send_outcome(name: str, seed: int, seconds: float, folder: Path, sender: Co
     sender.send(outcome)
 
 
-def _receive_outcome(name: str, worker: Process, receiver: Connection) -> Outcome:
-    try:
-        outcome: Outcome = receiver.recv()
-    except EOFError:
-        worker.join()
-        return Outcome(name, 0, Pairs(), [], f"Its process ended with exit code {worker.exitcode}.")
-    worker.join()
-    return outcome
-
-
-def report_outcomes(outcomes: list[Outcome], folder: Path) -> Exit:
-    """Print what each judge did, write its unmet pairs into ``folder``, and return the exit code."""
+def report_outcomes(outcomes: list[Outcome], folder: Path) -> Verdict:
+    """Print what each judge did, write its unmet pairs into ``folder``, and return the verdict."""
     everything = {feature for each in outcomes for feature in each.pairs.features}
     for name, traces, pairs, failures, obstacle in outcomes:
         if obstacle:
@@ -168,6 +170,8 @@ def report_outcomes(outcomes: list[Outcome], folder: Path) -> Exit:
         print(*(f"  {each}\n" for each in failures), sep="", end="")
         if failures and name in _WITH_SERVER:
             print(f"  {_CAVEAT}")
-    if any(each.failures for each in outcomes):
-        return Exit.FAILED
-    return Exit.INCOMPLETE if any(each.obstacle or not each.traces for each in outcomes) else Exit.PASSED
+    if failed := [each.name for each in outcomes if each.failures]:
+        return Verdict.failed(f"a trace failed with {', '.join(failed)}")
+    if unfinished := [each.name for each in outcomes if each.obstacle or not each.traces]:
+        return Verdict.inconclusive(f"no trace failed, but {', '.join(unfinished)} did not finish or judged no trace")
+    return Verdict.passed("no trace failed")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import time
 import traceback
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from refjs.conform.generator.generate import random_trace
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.traces.trace import Trace, encode
+from refjs.search.budget import Budget
 from tests.search.judge import Judge, Verdict
 from tests.search.pairs import Pairs, features_of
 
@@ -30,23 +31,26 @@ class Outcome(NamedTuple):
 
 
 def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
-    """Judge new traces until the time is up."""
-    end, pairs, failures = time.monotonic() + seconds, Pairs(), dict[str, str]()
-    judged = 0
-    for number in count():
-        trace = random_trace(seed, number, judge.fixed)
-        verdict = decide(judge, trace, number)
-        judged += bool(verdict.failure or verdict.judged.steps)
-        pairs.add(features_of(verdict.judged) | verdict.features)
-        if verdict.failure and verdict.kind not in failures:
-            small, path = shrunk(judge, trace, number), folder / f"{judge.name}-{number}.json"
-            failure = decide(judge, small, number).failure
-            # A real server may not repeat a failure, and shrinking can then remove the steps that caused it.
-            path.write_text(encode(small if failure else trace), encoding="utf-8")
-            summary = (failure or verdict.failure).partition("\n")[0]
-            failures[verdict.kind] = f"{path} (--seed {number}): {summary}"
-        if time.monotonic() >= end:
-            break
+    """Judge new traces until the time is up, or until an interrupt."""
+    judged, pairs, failures = 0, Pairs(), dict[str, str]()
+
+    def save(number: int, trace: Trace, kind: str, failure: str) -> None:
+        path = folder / f"{judge.name}-{number}.json"
+        path.write_text(encode(trace), encoding="utf-8")
+        failures[kind] = f"{path} (--seed {number}): {failure.splitlines()[0]}"
+
+    with suppress(KeyboardInterrupt):
+        for number in Budget(seconds).limit(count()):
+            trace = random_trace(seed, number, judge.fixed)
+            verdict = decide(judge, trace, number)
+            judged += bool(verdict.failure or verdict.judged.steps)
+            pairs.add(features_of(verdict.judged) | verdict.features)
+            if verdict.failure and verdict.kind not in failures:
+                save(number, trace, verdict.kind, verdict.failure)
+                small = shrunk(judge, trace, number)
+                # A real server may not repeat a failure, and shrinking can then remove the steps that caused it.
+                if failure := decide(judge, small, number).failure:
+                    save(number, small, verdict.kind, failure)
     return Outcome(judge.name, judged, pairs, list(failures.values()))
 
 
@@ -62,7 +66,5 @@ def decide(judge: Judge, trace: Trace, seed: int) -> Verdict:
 
 def shrunk(judge: Judge, trace: Trace, seed: int) -> Trace:
     """Return the smallest trace that fails in the same way, using the shrinker of ``refjs conform hunt``."""
-    kind = decide(judge, trace, seed).kind
-
-    end = time.monotonic() + _SHRINK_SECONDS
-    return shrink_while_failing(trace, lambda each: time.monotonic() < end and decide(judge, each, seed).kind == kind)
+    kind, budget = decide(judge, trace, seed).kind, Budget(_SHRINK_SECONDS)
+    return shrink_while_failing(trace, lambda each: not budget.is_spent() and decide(judge, each, seed).kind == kind)

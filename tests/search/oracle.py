@@ -6,6 +6,7 @@ import json
 import shlex
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from refjs.conform.hunting.scripts import Need, Part, RandomCases
@@ -21,7 +22,10 @@ def hunt(binary: Path, report: Path, seconds: float, *flags: str) -> dict[str, o
     report.unlink(missing_ok=True)  # An earlier search with the same seed may have left its report.
     start = START.format(binary=shlex.quote(str(binary)))
     command = [sys.executable, "-m", "refjs", "conform", "hunt", "--start", start, "--budget", f"{round(seconds)}s"]
-    subprocess.run([*command, "--json", report, *flags], check=False, stdout=subprocess.DEVNULL)
+    with subprocess.Popen([*command, "--json", report, *flags], stdout=subprocess.DEVNULL) as process:
+        with suppress(KeyboardInterrupt):
+            process.wait()
+        process.terminate()  # An interrupted hunt still writes its report.
     return json.loads(report.read_text(encoding="utf-8")) if report.exists() else None
 
 

@@ -59,7 +59,7 @@ def _run_search(monkeypatch: pytest.MonkeyPatch, *flags: str) -> int:
 def _isolate_search(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Give the search an empty directory, judges that accept every trace, and neither Go nor nats-server."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(command, "Process", get_context("fork").Process)
+    monkeypatch.setattr("refjs.search.processes._CONTEXT", get_context("fork"))
     monkeypatch.setattr(released_server, "built_nats_server", lambda: tmp_path / "nats-server")
     monkeypatch.setenv("PATH", str(tmp_path))
     for name in _DEFAULT:
@@ -88,43 +88,43 @@ def test_failed_trace_exits_with_1_even_if_another_judge_cannot_run(
     assert "nats-server" not in output
 
 
-def test_judge_that_compares_no_step_exits_with_3(
+def test_judge_that_compares_no_step_exits_with_6(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The other judges pass, but that is no evidence about this judge's subject."""
     _install_judge(monkeypatch, "storage", _skip_trace)
-    assert _run_search(monkeypatch) == 3
+    assert _run_search(monkeypatch) == 6
     assert "storage judged no trace.\n" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("flags", [(), ("--judge", "storage", "--replay", _SAVED)], ids=["search", "replay"])
-def test_judge_that_cannot_be_imported_exits_with_3(
+def test_judge_that_cannot_be_imported_does_not_exit_with_1(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], flags: tuple[str, ...]
 ) -> None:
     """An uncaught exception would exit with 1, as a failed trace does."""
     monkeypatch.setitem(sys.modules, "tests.search.storage", None)
-    assert _run_search(monkeypatch, *flags) == 3
+    assert _run_search(monkeypatch, *flags) == (5 if flags else 6)
     assert "could not run: ModuleNotFoundError at " in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize(
     "flags", [("oracle",), ("reference-on-nats-server",), ("reference-on-nats-server", "--replay", _SAVED)]
 )
-def test_judge_that_needs_missing_go_exits_with_3(
+def test_judge_that_needs_missing_go_exits_with_6(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], flags: tuple[str, ...]
 ) -> None:
     """The output gives the reason, and counts no failure."""
-    assert _run_search(monkeypatch, "--judge", *flags) == 3
-    last = capsys.readouterr().out.splitlines()[-1]
+    assert _run_search(monkeypatch, "--judge", *flags) == 6
+    last = next(line for line in capsys.readouterr().out.splitlines() if "could not run" in line)
     assert last.startswith(f"{flags[0]} could not run: ")
     assert last.endswith("Go, which builds it, is not installed.")
 
 
-def test_hunt_without_a_report_exits_with_3(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_hunt_without_a_report_exits_with_6(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """The report of an earlier search with the same seed does not count."""
-    monkeypatch.setattr(subprocess, "run", lambda *_args, **_options: None)
+    monkeypatch.setattr(sys, "executable", "/usr/bin/true")
     (tmp_path / "oracle.json").write_text("{}", encoding="utf-8")
-    assert command.report_outcomes([oracle.search(tmp_path / "nats-server", 1, 1, tmp_path)], tmp_path) == 3
+    assert command.report_outcomes([oracle.search(tmp_path / "nats-server", 1, 1, tmp_path)], tmp_path).code == 6
 
 
 @pytest.mark.parametrize("name", ["oracle", "reference-on-nats-server"])
@@ -132,11 +132,11 @@ def test_difference_from_nats_server_is_reported_as_possibly_its_bug(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
     """The difference still fails the search."""
-    assert command.report_outcomes([Outcome(name, 1, Pairs(), ["The reply is wrong."])], tmp_path) == 1
+    assert command.report_outcomes([Outcome(name, 1, Pairs(), ["The reply is wrong."])], tmp_path).code == 1
     assert "may be a bug or a race in nats-server" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("decide", "code"), [(_accept_trace, 0), (_reject_trace, 1), (_skip_trace, 3)])
+@pytest.mark.parametrize(("decide", "code"), [(_accept_trace, 0), (_reject_trace, 1), (_skip_trace, 6)])
 def test_replay_of_a_file_has_the_exit_codes_of_a_search(
     monkeypatch: pytest.MonkeyPatch, decide: Callable[[Trace, int], Verdict], code: int
 ) -> None:
@@ -153,21 +153,24 @@ def test_replay_of_a_missing_file_exits_with_2(monkeypatch: pytest.MonkeyPatch) 
 
 _ANNOUNCING_SEARCH: Final = """
 import multiprocessing, signal, sys, time
+from refjs.search import processes
 from tests.search import in_process
 from tests.search.__main__ import main
+from tests.search.judge import Verdict
 
 def announce_and_wait(*_):
     print("judging", flush=True)
     time.sleep(600)
 
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A background job inherits an ignored SIGINT.
-multiprocessing.set_start_method("fork")
-in_process.search = announce_and_wait
+processes._CONTEXT = multiprocessing.get_context("fork")
+in_process.decide = lambda _judge, trace, _seed: Verdict(trace, "The reply is wrong.", "wrong reply")
+in_process.shrunk = announce_and_wait
 sys.exit(main())
 """
 
 
-def test_ctrl_c_ends_the_workers_and_exits_with_130(tmp_path: Path) -> None:
+def test_ctrl_c_ends_the_workers_prints_their_failures_and_exits_with_130(tmp_path: Path) -> None:
     """A terminal signals the whole process group. A surviving worker would keep the pipes open."""
     with subprocess.Popen(
         [sys.executable, "-c", _ANNOUNCING_SEARCH, "--judge", "replay"],
@@ -181,5 +184,6 @@ def test_ctrl_c_ends_the_workers_and_exits_with_130(tmp_path: Path) -> None:
         assert search.stdout is not None
         assert "judging\n" in search.stdout
         os.killpg(search.pid, signal.SIGINT)
-        _, errors = search.communicate(timeout=60)
-    assert (search.returncode, errors) == (130, "The search was interrupted.\n")
+        output, errors = search.communicate(timeout=60)
+    assert (search.returncode, "Traceback" in errors) == (130, False)
+    assert "replay-0.json (--seed 0): The reply is wrong.\nfailed: a trace failed with replay\n" in output

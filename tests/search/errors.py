@@ -1,20 +1,9 @@
-"""Defines the exit codes of ``make search``. This module imports no part of refjs, so it loads if refjs is broken."""
+"""Describes an error of ``make search``. This module imports no part of refjs, so it loads if refjs is broken."""
 
 from __future__ import annotations
 
 import traceback
-from enum import IntEnum, unique
 from pathlib import Path
-
-
-@unique
-class Exit(IntEnum):
-    """The result of a search. argparse uses the code 2 for invalid arguments."""
-
-    PASSED = 0
-    FAILED = 1
-    INCOMPLETE = 3
-    INTERRUPTED = 130
 
 
 def describe_error(error: Exception) -> str:
