@@ -192,10 +192,11 @@ def _add_client_command(commands: SubParsers) -> None:
         Exit.PASSED: "passed: no scenario failed, apart from those that the baseline excuses",
         Exit.FAILED: "failed: a scenario failed or was slow, or the library gave up under --strict",
         Exit.INVALID: "the input is invalid, the driver or a server did not start, or every scenario was skipped",
+        Exit.INTERRUPTED: "interrupted; the reports hold the results so far, and no baseline is written",
     }
     examples = ["conform client --driver 'python driver.py'", "conform client --driver 'node driver.mjs' --budget 10m"]
     does = "test a client library under faults"
-    parser = add_command(commands, "client", does, examples=examples, exit_codes=EXIT_CODES | codes | _INTERRUPTED)
+    parser = add_command(commands, "client", does, examples=examples, exit_codes=EXIT_CODES | codes)
     setup = parser.add_argument_group("the library and the servers")
     setup.add_argument("--driver", default="", metavar="COMMAND", help="starts the small program around the library")
     how = f"play against servers that COMMAND starts, instead of test servers. {START_HELP}. Clusters need {{config}}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import shlex
-import signal
+from collections.abc import Mapping
 from typing import Final
 
 from rich.console import Console
@@ -18,10 +18,9 @@ from refjs.libraries.reports import ClientReport
 from refjs.libraries.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
 from refjs.libraries.session import Limits
 from refjs.libraries.suite import Suite
-from refjs.search.budget import Budget
+from refjs.search.run import SearchRun
 from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.support.exit_codes import Exit
-from refjs.support.terminal import Progress
 from refjs.support.vocabulary import STANDARD_OUTPUT, write_json
 
 add_parser = conform.add_parser
@@ -51,25 +50,46 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
     limits = Limits(recovery=args.stall_after, margin=args.slow_after)
     suite = Suite(_split_driver_command(args.driver), args.jobs, args.start, limits)
     raise_open_file_limit()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with Progress("Playing scenarios", len(scenarios) if args.budget is None else None, unit="scenarios") as progress:
-        suite.on_outcome = progress.advance
-        outcomes = suite.run_scenarios(scenarios, shrinks=is_random, budget=Budget(args.budget))
+    with SearchRun(args.budget) as search:
+        with search.playing(
+            "Playing scenarios", len(scenarios) if args.budget is None else None, unit="scenarios"
+        ) as progress:
+            suite.on_outcome = progress.advance
+            suite.run_scenarios(scenarios, shrinks=is_random, budget=search.budget)
+        return _report_outcomes(args, console, suite, excused, is_interrupted=search.is_interrupted)
+
+
+def _report_outcomes(
+    args: argparse.Namespace, console: Console, suite: Suite, excused: Mapping[str, str], *, is_interrupted: bool
+) -> Exit:
+    outcomes, limits = suite.list_outcomes(), suite.limits
     server = ["--start", redact_command(args.start)] if args.start else []
     options = ["--strict"] if args.strict else []
     for flag, name in (("--stall-after", "recovery"), ("--slow-after", "margin")):
         if getattr(limits, name) != getattr(Limits(), name):
             options += [flag, f"{getattr(limits, name):g}s"]
     again = ["refjs", "conform", "client", "--driver", args.driver, *server, *options, "--verbose", "--scenario"]
-    report = ClientReport(suite.client, outcomes, excused, again, reported=suite.reported, is_strict=args.strict)
+    report = ClientReport(
+        suite.client,
+        outcomes,
+        excused,
+        again,
+        reported=suite.reported,
+        is_strict=args.strict,
+        is_interrupted=is_interrupted,
+    )
     report.print_findings(console, verbose=args.verbose)
     write_markdown_and_badge(args, report.card)
     formats = report.format_junit, report.format_html, report.format_baseline
-    for path, format_text in zip((args.junit, args.html, args.write_baseline), formats, strict=True):
+    # The baseline of an interrupted run would lack the failures that it has not reached.
+    paths = args.junit, args.html, None if is_interrupted else args.write_baseline
+    for path, format_text in zip(paths, formats, strict=True):
         if path is not None:
             path.write_text(format_text(), encoding="utf-8")
     if args.json is not None:
         write_json(args.json, report.format_json())
+    if is_interrupted:
+        return Exit.INTERRUPTED
     if all(each.verdict is Verdict.SKIPPED for each in outcomes):
         raise SuiteError("Every scenario was skipped, so nothing was tested; --verbose gives the reasons.")
     return Exit.FAILED if report.failed else Exit.PASSED

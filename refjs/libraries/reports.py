@@ -42,7 +42,7 @@ class ClientReport:
     ``reported`` is what the driver has declared or printed. Giving up fails the run only if it ``is_strict``.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - independent facts about the run
         self,
         client: str,
         outcomes: Sequence[Outcome],
@@ -51,6 +51,7 @@ class ClientReport:
         *,
         reported: Collection[str] = (),
         is_strict: bool = False,
+        is_interrupted: bool = False,
     ) -> None:
         self._baseline = baseline
         self._command = command
@@ -64,12 +65,13 @@ class ClientReport:
         self._unplayed = len({*list_all_scenarios()} - {each.scenario for each in outcomes})
         rows = [row for level in Level if (row := self._build_scorecard_row(level)) is not None]
         played = sum(each.verdict is not Verdict.SKIPPED for each in outcomes)
-        verdict = "failed" if self.failed else "passed" if played else "inconclusive"
+        verdict = "failed" if self.failed else "passed" if played and not is_interrupted else "inconclusive"
         counts = Counter(each.label for each in new)
         apart = {Harm.SLOW: "recovered slowly", Harm.GAVE_UP: "gave up"}
         summary = [
             f"Examined {played:,} of {format_count_with_noun(len(outcomes), 'scenario')}.",
             *(f"The library {did} in {counts[harm]:,}." for harm, did in apart.items() if counts[harm]),
+            *(["The run was interrupted."] if is_interrupted else []),
             f"{verdict.capitalize()}.",
         ]
         self.card = Scorecard(client, rows, self._list_gaps(), "Client", "scenarios", verdict, summary, played)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
-import threading
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import combinations
 from typing import Final, NamedTuple, final
 
 from refjs.conform.running.run import Verdict
@@ -23,13 +21,13 @@ from refjs.libraries.scenarios import Scenario, SuiteError
 from refjs.libraries.servers import start_server_processes, start_test_server
 from refjs.libraries.session import NO_FRAME, Control, Limits, Session
 from refjs.search.budget import Budget
+from refjs.search.loop import Loop, Task, play_each
+from refjs.search.shrinking import Pace, shrink_failure
+from refjs.search.workers import CoroutinePool, cancel_and_wait
 
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""
 _HELLO_SECONDS: Final = 40
-_STOPPING_SECONDS: Final = 30
-_ADMISSION_SECONDS: Final = 0.05
-"""The pause in which a new scenario takes its place, before the next one asks for room."""
 
 
 class Outcome(NamedTuple):
@@ -63,37 +61,47 @@ class Suite:
     """The command that starts a server, or None for test servers."""
     limits: Limits = field(default_factory=Limits)
     on_outcome: Callable[[], None] = lambda: None
-    client: str = ""
+    client: str = "the client"
     """The name and version that the driver has announced."""
     reported: set[str] = field(default_factory=set)
     """The events and the kinds of error that the driver has declared or printed."""
+    outcomes: dict[int, Outcome] = field(default_factory=dict)
+    """The outcomes so far, by the position of their scenario."""
+    _plays: dict[Scenario, asyncio.Task[Outcome]] = field(default_factory=dict)
 
     def run_scenarios(
         self, scenarios: Sequence[Scenario], *, shrinks: bool = False, budget: Budget | None = None
     ) -> list[Outcome]:
         """Return the outcomes in order. Raise ``SuiteError`` if the driver or the servers do not start."""
-        local, has_ended = LocalHub(), threading.Event()
+        local, budget, unique = LocalHub(), budget or Budget(), dict.fromkeys(scenarios)
 
-        async def run(hub: AsyncControl) -> list[Outcome]:
-            try:
-                return await self._run_scenarios_concurrently(hub, scenarios, budget or Budget(), shrinks=shrinks)
-            finally:
-                has_ended.set()
+        def admit_next_scenario() -> bool:
+            """With a budget, a scenario is taken only when it can start. Otherwise it could start after the end."""
+            if budget.is_limited:
+                pool.capacity = min(self.jobs, pool.pending + (not self._starting.locked()))
+            return False
 
         with local as hub:
-            work = local.submit(run(hub.aio))
+            with CoroutinePool(self._greet_driver, 1, local.submit) as greeter:
+                (self._hello,) = play_each(greeter, [hub.aio])
             try:
-                return work.result()
-            except ExceptionGroup as errors:
-                raise errors.exceptions[0] from None
+                with CoroutinePool(self._play_once, len(unique), local.submit) as pool:
+                    numbered = enumerate(budget.limit(unique))
+                    Loop(pool).run(
+                        (self._play_and_shrink(*each, shrinks=shrinks) for each in numbered), admit_next_scenario
+                    )
             finally:
-                work.cancel()
-                has_ended.wait(_STOPPING_SECONDS)  # After an interrupt, the scenarios still need their test servers.
+                local.submit(cancel_and_wait({*self._plays.values()})).result()
+            with CoroutinePool(self._replay_if_barely_slow, self.jobs, local.submit) as replays:
+                self.outcomes = dict(enumerate(play_each(replays, self.list_outcomes(), in_order=True)))
+        return self.list_outcomes()
 
-    async def _run_scenarios_concurrently(
-        self, hub: AsyncControl, scenarios: Sequence[Scenario], budget: Budget, *, shrinks: bool
-    ) -> list[Outcome]:
-        start, plays = self.start, dict[Scenario, asyncio.Task[Outcome]]()
+    def list_outcomes(self) -> list[Outcome]:
+        """Return the outcomes so far in order. Several scenarios may have been shrunk to the same one."""
+        return list({each.scenario: each for _, each in sorted(self.outcomes.items())}.values())
+
+    async def _greet_driver(self, hub: AsyncControl) -> Event:
+        start = self.start
         self._start_server = (
             partial(start_test_server, hub) if start is None else partial(start_server_processes, start)
         )
@@ -102,42 +110,25 @@ class Suite:
         self._starting = asyncio.Semaphore((os.cpu_count() or 1) + 1)
         try:
             async with start_driver(self.command, Transcript()) as driver:
-                self._hello = await self._read_driver_hello(driver)
+                hello = await self._read_driver_hello(driver)
         except FailedError as error:
             raise SuiteError(str(error)) from None
-        self.client = printable(self._hello.data) or "the client"
-        self.reported.update(self._hello.reports or ())
+        self.client = printable(hello.data) or self.client
+        self.reported.update(hello.reports or ())
+        return hello
 
-        def play(scenario: Scenario) -> asyncio.Task[Outcome]:
-            if scenario not in plays:
-                plays[scenario] = group.create_task(self._run_after_control(scenario, play))
-            return plays[scenario]
+    async def _play_once(self, scenario: Scenario) -> Outcome:
+        """Play a scenario, or wait for its earlier play. Many scenarios share a healthy run."""
+        if scenario not in self._plays:
+            self._plays[scenario] = asyncio.create_task(self._run_after_control(scenario))
+        return await asyncio.shield(self._plays[scenario])
 
-        async def play_and_shrink(scenario: Scenario) -> Outcome:
-            outcome, faults = await play(scenario), scenario.fault_names
-            if shrinks and outcome.harm is not None:
-                subsets = [each for size in range(1, len(faults)) for each in combinations(faults, size)]
-                smaller = await asyncio.gather(*(play(scenario._replace(fault_names=each)) for each in subsets))
-                outcome = next((each for each in smaller if each.harm is outcome.harm), outcome)
-            self.on_outcome()
-            return outcome
-
-        async with asyncio.TaskGroup() as group:
-            tasks: list[asyncio.Task[Outcome]] = []
-            if budget.is_limited:
-                for scenario in budget.limit(dict.fromkeys(scenarios)):
-                    tasks.append(group.create_task(play_and_shrink(scenario)))
-                    await asyncio.sleep(_ADMISSION_SECONDS)
-                    while len(unfinished := [each for each in tasks if not each.done()]) >= self.jobs:
-                        await asyncio.wait(unfinished, return_when=asyncio.FIRST_COMPLETED)
-                    async with self._running, self._starting:
-                        pass  # The budget is checked when there is room for the next scenario.
-            else:
-                tasks = [group.create_task(play_and_shrink(each)) for each in scenarios]
-        outcomes = {each.result().scenario: each.result() for each in tasks}.values()
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._replay_if_barely_slow(each)) for each in outcomes]
-        return [each.result() for each in tasks]
+    def _play_and_shrink(self, number: int, scenario: Scenario, *, shrinks: bool) -> Task[Scenario, Outcome, None]:
+        (outcome,) = yield [scenario]
+        self.outcomes[number] = outcome
+        if shrinks and outcome.harm is not None:
+            self.outcomes[number] = yield from shrink_failure(outcome, _list_faults, _play_without, Pace.ALL_AT_ONCE)
+        self.on_outcome()
 
     async def _replay_if_barely_slow(self, outcome: Outcome) -> Outcome:
         """Play a scenario again after the others have ended, if their load may have made it slow."""
@@ -157,7 +148,7 @@ class Suite:
             raise FailedError(Harm.DRIVER, "The driver's first event must be hello.")
         return event
 
-    async def _run_after_control(self, scenario: Scenario, play: Callable[[Scenario], Awaitable[Outcome]]) -> Outcome:
+    async def _run_after_control(self, scenario: Scenario) -> Outcome:
         """Play a scenario after the healthy run of its workload, unless it is clear that it would test nothing."""
         lacking = [each for each in list_extensions(scenario.workload) if each not in (self._hello.supports or ())]
         reason, control = scenario.find_obstacle(), None
@@ -166,7 +157,7 @@ class Suite:
         elif any(each.servers > 1 for each in scenario.faults) and "{config" not in (self.start or "{config}"):
             reason = "a cluster needs {config} in the start command"
         if not reason and scenario.effects:
-            healthy = await play(scenario.healthy)
+            healthy = await self._play_once(scenario.healthy)
             control = healthy.control
             if healthy.verdict is Verdict.SKIPPED:
                 reason = healthy.reason
@@ -204,3 +195,15 @@ class Suite:
             self.reported |= session.reported
             seconds, lines = time.monotonic() - began, transcript.list_lines()
             return Outcome(scenario, verdict, harm, reason, seconds, lines, session.recovery, session.control)
+
+
+def _list_faults(outcome: Outcome) -> Sequence[str]:
+    return outcome.scenario.fault_names[::-1]
+
+
+def _play_without(failed: Outcome, removals: list[list[str]]) -> Task[Scenario, Outcome, list[Outcome | None]]:
+    """Play a scenario without some faults. It keeps at least one, because the healthy run has been played."""
+    kept = [tuple(name for name in failed.scenario.fault_names if name not in removal) for removal in removals]
+    outcomes = yield [failed.scenario._replace(fault_names=names) for names in kept if names]
+    alike = {each.scenario.fault_names: each for each in outcomes if each.harm is failed.harm}
+    return [alike.get(names) for names in kept]
