@@ -47,8 +47,8 @@ ASSERTIONS: Final = "CHECK"
 
 ACK_WAIT: Final[Nanos] = SHORTEST_WAIT_NS
 NAME: Final = "c"
-TOO_EARLY: Final = "a leader serves clients before applying its whole log"
-UNSURE: Final = "a leader responds before the entry is committed"
+SERVES_UNAPPLIED: Final = "a leader serves clients before applying its whole log"
+RESPONDS_UNCOMMITTED: Final = "a leader responds before the entry is committed"
 
 
 @final
@@ -77,7 +77,7 @@ class Client:
 
     stored: tuple[tuple[int, Seq], ...] = ()
     sent: tuple[Seq, ...] = ()
-    heard: frozenset[Seq] = frozenset()
+    received: frozenset[Seq] = frozenset()
     acked: frozenset[Seq] = frozenset()
     confirmed: frozenset[Seq] = frozenset()
     floor: tuple[Seq, Seq] = (0, 0)
@@ -112,8 +112,8 @@ class ReplicasModel(Model[State]):
         self._codec = GroupCodec()
         self._numbers: dict[bytes, int] = {}
         self._known: list[Known] = []
-        self._transitions: list[tuple[bytes, ...]] = []  # The log entries that first led to each replica state.
-        self._grown: list[bool] = []  # For each state, whether replaying the log without snapshots reproduces it.
+        self._first_entries: list[tuple[bytes, ...]] = []  # The log entries that first led to each replica state.
+        self._matches_replay: list[bool] = []  # For each state, whether a replay without snapshots reproduces it.
         self._applied: dict[tuple[int, bytes], tuple[int, GroupOutcome]] = {}
 
     def initial(self) -> State:
@@ -182,37 +182,39 @@ class ReplicasModel(Model[State]):
     def _states_after_ack(self, state: State) -> list[State]:
         """Return the states after the client acks any delivery that it has received, even for a second time."""
         client, found = state.client, list[State]()
-        for consumer_seq in sorted(client.heard):
+        for consumer_seq in sorted(client.received):
             seq = client.sent[consumer_seq - 1]
             ack = ForConsumer(NAME, Acknowledge(seq, consumer_seq, state.expired * ACK_WAIT))
             if self._codec.encode(ack) not in state.in_flight:
-                said = replace(state, client=replace(client, acked=client.acked | {seq}))
-                found.append(self._propose_entry(said, ack, f"the client acks message {seq} (delivery {consumer_seq})"))
+                acked = replace(state, client=replace(client, acked=client.acked | {seq}))
+                found.append(
+                    self._propose_entry(acked, ack, f"the client acks message {seq} (delivery {consumer_seq})")
+                )
         return found
 
     def _propose_entry(self, state: State, entry: GroupEntry, label: str) -> State:
         data = self._codec.encode(entry)
         after = replace(state, in_flight=(*state.in_flight, data), step=label)
-        if self.scope.mutant == UNSURE:
+        if self.scope.mutant == RESPONDS_UNCOMMITTED:
             number = state.newest
             for earlier in state.in_flight:
                 number, _ = self._apply_entry(number, earlier)
             client, fault = self._update_and_check_client(
-                state.client, data, self._apply_entry(number, data)[1], hears=True
+                state.client, data, self._apply_entry(number, data)[1], is_received=True
             )
             return replace(after, client=replace(client, sent=state.client.sent), fault=fault)
         return after
 
     def _commit_and_respond(self, state: State) -> State:
         """Commit the oldest entry in flight. The leader applies the entry and responds to the client."""
-        after = self._commit_oldest_entry(state, hears=True)
+        after = self._commit_oldest_entry(state, is_received=True)
         after = replace(after, servers=(after.newest, *state.servers[1:]), step="an entry is committed")
         return self._check_invariants_and_track_floor(after)
 
-    def _commit_oldest_entry(self, state: State, *, hears: bool) -> State:
+    def _commit_oldest_entry(self, state: State, *, is_received: bool) -> State:
         data = state.in_flight[0]
         newest, outcome = self._apply_entry(state.newest, data)
-        client, fault = self._update_and_check_client(state.client, data, outcome, hears=hears)
+        client, fault = self._update_and_check_client(state.client, data, outcome, is_received=is_received)
         return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
     def _states_after_election(self, state: State) -> list[State]:
@@ -223,19 +225,19 @@ class ReplicasModel(Model[State]):
         found: list[State] = []
         after = state
         for kept in range(len(state.in_flight) + 1):
-            after = self._commit_oldest_entry(after, hears=False) if kept else after
+            after = self._commit_oldest_entry(after, is_received=False) if kept else after
             if after.fault:
                 return [*found, after]
             for server in sorted(set(state.servers[1:])):
-                leader = server if self.scope.mutant == TOO_EARLY else after.newest
+                leader = server if self.scope.mutant == SERVES_UNAPPLIED else after.newest
                 servers = (leader, *sorted((state.servers[0], *_remove_server(state.servers[1:], server))))
                 label = f"a new leader takes over and commits {kept} of the entries in flight"
-                led = replace(after, servers=servers, in_flight=(), changed=state.changed + 1, step=label)
-                found.append(self._check_invariants_and_track_floor(led))
+                elected = replace(after, servers=servers, in_flight=(), changed=state.changed + 1, step=label)
+                found.append(self._check_invariants_and_track_floor(elected))
         return found
 
     def _update_and_check_client(
-        self, client: Client, data: bytes, outcome: GroupOutcome, *, hears: bool
+        self, client: Client, data: bytes, outcome: GroupOutcome, *, is_received: bool
     ) -> tuple[Client, str]:
         """Return the client's state after an entry is committed, and the ID of any violated property."""
         entry = self._codec.decode(data)
@@ -243,7 +245,9 @@ class ReplicasModel(Model[State]):
             number, seq = _parse_msg_id(entry), outcome.message.seq if isinstance(outcome, Stored) else outcome.seq
             if dict(client.stored).get(number, seq) != seq:
                 return client, "P6"
-            return (replace(client, stored=tuple(sorted({*client.stored, (number, seq)}))) if hears else client), ""
+            return (
+                replace(client, stored=tuple(sorted({*client.stored, (number, seq)}))) if is_received else client
+            ), ""
         assert isinstance(entry, ForConsumer)
         assert isinstance(outcome, Applied)
         for delivery in outcome.deliveries:
@@ -252,9 +256,9 @@ class ReplicasModel(Model[State]):
                 return client, "C6"
             if (delivery.consumer_seq, delivery.deliveries) != (len(sent), sent.count(delivery.seq)):
                 return client, "C2"
-            heard = client.heard | {delivery.consumer_seq} if hears else client.heard
-            client = replace(client, sent=sent, heard=heard)
-        if isinstance(entry.entry, Acknowledge) and hears:
+            received = client.received | {delivery.consumer_seq} if is_received else client.received
+            client = replace(client, sent=sent, received=received)
+        if isinstance(entry.entry, Acknowledge) and is_received:
             client = replace(client, confirmed=client.confirmed | {entry.entry.seq})
         return client, ""
 
@@ -265,19 +269,19 @@ class ReplicasModel(Model[State]):
         if known is None:
             replica = Replica.restore(self._known[number].data, DEFAULT)
             outcome = replica.apply(self._codec.decode(data))
-            after = self._intern_state(replica.snapshot(), (*self._transitions[number], data))
+            after = self._intern_state(replica.snapshot(), (*self._first_entries[number], data))
             known = self._applied[number, data] = after, outcome
         return known
 
-    def _intern_state(self, data: bytes, transition: tuple[bytes, ...]) -> int:
+    def _intern_state(self, data: bytes, entries: tuple[bytes, ...]) -> int:
         number = self._numbers.setdefault(data, len(self._known))
         if number == len(self._known):
             self._known.append(Known(data))
-            self._transitions.append(transition)
+            self._first_entries.append(entries)
             replica = self._new_replica()
-            for entry in transition:
+            for entry in entries:
                 replica.apply(self._codec.decode(entry))
-            self._grown.append(replica.snapshot() == data)
+            self._matches_replay.append(replica.snapshot() == data)
         return number
 
     # -- properties ---------------------------------------------------------------------------------------------
@@ -306,7 +310,7 @@ class ReplicasModel(Model[State]):
             return replace(state, fault="C4")
         if view.floor < client.floor or not set(range(1, view.floor[1] + 1)) <= client.acked:
             return replace(state, fault="C3")
-        if not self._grown[state.servers[0]]:
+        if not self._matches_replay[state.servers[0]]:
             return replace(state, fault="R11")
         return state if client.floor == view.floor else replace(state, client=replace(client, floor=view.floor))
 
@@ -364,7 +368,7 @@ LARGE_SCOPES: Final = (
     ),
 )
 MUTANTS: Final = (
-    (Scope(TOO_EARLY, mutant=TOO_EARLY), "P3"),
-    (Scope(UNSURE, mutant=UNSURE), "P3"),
+    (Scope(SERVES_UNAPPLIED, mutant=SERVES_UNAPPLIED), "P3"),
+    (Scope(RESPONDS_UNCOMMITTED, mutant=RESPONDS_UNCOMMITTED), "P3"),
 )
 """Leaders with an injected bug, each paired with the property that the bug violates."""

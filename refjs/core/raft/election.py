@@ -183,12 +183,12 @@ def _count(state: State) -> None:
     With ``guard_empty_votes``, votes from servers with empty logs count only if every voter has granted its vote. The
     candidate does not wait for votes from servers that an operator has permanently removed.
     """
-    votes = [state.votes[peer] for peer in state.members.peers if peer in state.votes]
-    full = votes.count(False) if state.config.rules.guard_empty_votes else len(votes)
+    granted = [peer for peer in state.members.peers if peer in state.votes]
+    trusted = [peer for peer in granted if not (state.config.rules.guard_empty_votes and state.votes[peer])]
     awaited = [peer for peer in state.members.peers if peer not in state.votes and peer not in state.members.given_up]
     # A quorum of votes from servers with non-empty logs always wins the election. Votes from servers with empty logs
     # count only after all voters have granted their votes.
-    if full < state.members.quorum and (awaited or len(votes) < state.members.quorum):
+    if len(trusted) < state.members.quorum and (awaited or len(granted) < state.members.quorum):
         return
     if state.role is Role.PRE_CANDIDATE:
         _become_candidate(state, transfer=False)

@@ -15,11 +15,23 @@ from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, paging
 from refjs.core.types.config import Compression
 
-_GARBAGE_MIN: Final = 4 << 10
-_GARBAGE_SHARE: Final = 32
+_UNUSED_MIN: Final = 4 << 10
+_TOLERATED_SHARE: Final = 32
 """A stream may leave this fraction of the remaining room unused, because each step waits for several fsyncs."""
-_WASTE_SHARE: Final = 4
+_SPARSE_SHARE: Final = 4
 """A segment is worth copying if at least this fraction of it is unused."""
+_ESTIMATE_ERROR: Final = 2
+"""The factor by which files can be larger than their messages, because of the frame of each record."""
+_CHECKPOINTS: Final = 2
+"""The number of checkpoints after which a segment can be deleted."""
+_CHECKPOINT_SLACK_SHARE: Final = 8
+"""A checkpoint can exceed its estimate by this fraction."""
+_COPY_ROOM_SHARE: Final = 2
+"""Copies may take this fraction of the room. The rest is for the changed index pages and for the other streams."""
+_STEP_SHARE: Final = 16
+"""A step stops copying after this fraction of the disk's margin, which keeps its turn short."""
+_COMPRESSION_MARGIN_SHARE: Final = 4
+"""Compression must leave this fraction of the disk's margin free."""
 _COMPRESSION_STEP: Final = 256 << 10
 _COMPRESSION_RATIO: Final = 4
 """The assumed ratio of compression. Copies are not compressed at first, so they can be larger than their segment."""
@@ -27,7 +39,9 @@ _COMPRESSION_RATIO: Final = 4
 
 def has_room_to_compress(disk: HeadroomDisk) -> bool:
     """Return whether the disk has room for a step of compression, without its reserve."""
-    return not disk.is_low or disk.free > max(disk.margin // 4, min(disk.file_max, _COMPRESSION_STEP))
+    return not disk.is_low or disk.free > max(
+        disk.margin // _COMPRESSION_MARGIN_SHARE, min(disk.file_max, _COMPRESSION_STEP)
+    )
 
 
 @final
@@ -41,10 +55,11 @@ class Reclaimer:
         self._log_size = log_size
         self._completed = -1, 0
         """The number of the newest segment, and the total size of the segments before it."""
-        self._excess = self._measure_wasted_bytes(replica)
+        self._unused = self._measure_unused_bytes(replica)
+        """The unused bytes at the end of the last step."""
         sizes = [(segments.usage.size(number), used) for number, used in segments.usage.used().items()]
-        completed = sum([size - used for size, used in sizes if _exceeds_waste_threshold(size, used)])
-        self._garbage = completed + max(0, log_size() - 2 * replica.stream.store.bytes)
+        completed = sum([size - used for size, used in sizes if _is_sparse(size, used)])
+        self._newly_unused = completed + max(0, log_size() - _ESTIMATE_ERROR * replica.stream.store.bytes)
         """An estimate of the bytes that have become unused since the last round of steps began."""
         self._allowance = 0
         """The unused bytes that copying may still free. Without this bound, the same data could be copied for ever."""
@@ -72,12 +87,12 @@ class Reclaimer:
 
     def reclaim_space_if_due(self, replica: Replica, checkpoint: Callable[[], object]) -> None:
         """Free some space, if enough is unused. ``checkpoint`` writes a checkpoint and starts a new log file."""
-        self._garbage = max(0, self._garbage + self._measure_wasted_bytes(replica) - self._excess)
+        self._newly_unused = max(0, self._newly_unused + self._measure_unused_bytes(replica) - self._unused)
         if self._to_empty or self._is_reclaim_due(replica.stream.store.bytes):
             self._reclaim_disk_space(replica, checkpoint)
-        self._excess = self._measure_wasted_bytes(replica)
+        self._unused = self._measure_unused_bytes(replica)
 
-    def _measure_wasted_bytes(self, replica: Replica) -> int:
+    def _measure_unused_bytes(self, replica: Replica) -> int:
         """Return by how many bytes the stream's files exceed its messages."""
         number, usage = self._segments.number, self._segments.usage
         if self._completed[0] != number:
@@ -87,7 +102,7 @@ class Reclaimer:
     def _reclaim_disk_space(self, replica: Replica, checkpoint: Callable[[], object]) -> None:
         is_first = not self._to_empty
         if is_first:
-            self._allowance, self._garbage = self._allowance + 2 * self._garbage, 0
+            self._allowance, self._newly_unused = self._allowance + _ESTIMATE_ERROR * self._newly_unused, 0
         else:
             self._compact_segments(replica)
         if not self._checkpoint_and_delete_unused(replica, checkpoint):
@@ -100,13 +115,15 @@ class Reclaimer:
         if stored > self._retry_at and not self._has_room_for_checkpoint():
             return False  # Each attempt writes index pages, which would use up the remaining room.
         if disk.is_full and not stored:
-            return self._garbage >= _GARBAGE_MIN
-        return self._garbage >= max(
-            _GARBAGE_MIN, self._checkpoint_size, min(disk.free_bytes_including_reserve, disk.margin) // _GARBAGE_SHARE
-        )
+            return self._newly_unused >= _UNUSED_MIN
+        tolerated = min(disk.free_bytes_including_reserve, disk.margin) // _TOLERATED_SHARE
+        return self._newly_unused >= max(_UNUSED_MIN, self._checkpoint_size, tolerated)
 
     def _has_room_for_checkpoint(self) -> bool:
-        return self._checkpoint_size + self._checkpoint_size // 8 <= self._disk.free_bytes_including_reserve
+        return (
+            self._checkpoint_size + self._checkpoint_size // _CHECKPOINT_SLACK_SHARE
+            <= self._disk.free_bytes_including_reserve
+        )
 
     def _checkpoint_and_delete_unused(self, replica: Replica, checkpoint: Callable[[], object]) -> bool:
         """Write checkpoints and delete the segments that they do not need. Return False if none would fit.
@@ -115,7 +132,7 @@ class Reclaimer:
         wait for the space that the deletion frees.
         """
         if not self._try_checkpoint(replica, checkpoint):
-            self._retry_at = replica.stream.store.bytes // 2
+            self._retry_at = replica.stream.store.bytes // 2  # Halving keeps the attempts few.
             return False
         if not self._try_checkpoint(replica, checkpoint):
             self._remove_unused_segments()
@@ -145,30 +162,27 @@ class Reclaimer:
         usage, is_compressed = self._segments.usage, replica.stream.config.compression is Compression.S2
         sizes = dict(usage.live_segments())
         for used, number in sorted([(used, number) for number, used in usage.used().items() if number in sizes]):
-            waste = sizes[number] - used
+            unused = sizes[number] - used
             copied = used * _COMPRESSION_RATIO if is_compressed else used
-            if waste <= self._allowance and _exceeds_waste_threshold(sizes[number], copied):
-                self._allowance -= waste
+            if unused <= self._allowance and _is_sparse(sizes[number], copied):
+                self._allowance -= unused
                 self._to_empty.append(number)
         self._to_empty.reverse()
 
     def _compact_segments(self, replica: Replica) -> None:
         """Move the live data out of as many segments as there is room for."""
         self._disk.refresh_free_space()
-        # Half of the room is left for the changed index pages and for the other streams.
-        room, used = (
-            (self._disk.free_bytes_including_reserve - 2 * self._checkpoint_size) // 2,
-            self._segments.usage.used(),
-        )
+        room = (self._disk.free_bytes_including_reserve - _CHECKPOINTS * self._checkpoint_size) // _COPY_ROOM_SHARE
+        used, moved_max = self._segments.usage.used(), self._disk.margin // _STEP_SHARE
         if used.get(self._to_empty[-1], 0) > room:  # A later round may have more room, or less to copy.
             self._allowance += sum([self._segments.usage.size(each) - used.get(each, 0) for each in self._to_empty])
             self._to_empty = []
         moved = 0
-        while self._to_empty and moved + used.get(self._to_empty[-1], 0) <= room and moved < self._disk.margin // 16:
+        while self._to_empty and moved + used.get(self._to_empty[-1], 0) <= room and moved < moved_max:
             number = self._to_empty.pop()
             moved += used.get(number, 0)
             compaction.empty_segment(replica.stream.store, number)
 
 
-def _exceeds_waste_threshold(size: int, used: int) -> bool:
-    return size > 0 and (size - used) * _WASTE_SHARE >= size
+def _is_sparse(size: int, used: int) -> bool:
+    return size > 0 and (size - used) * _SPARSE_SHARE >= size
