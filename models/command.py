@@ -1,6 +1,6 @@
 """The ``refjs models`` command: run the model checker, and print the results as a table or as JSON.
 
-The large Raft searches save a checkpoint after each depth level, so an interrupted run resumes from its last
+The large Raft searches save a checkpoint after each layer, so an interrupted run resumes from its last
 checkpoint. The exit code is 0 if the correct code violates no property and every injected bug is detected, and 1
 otherwise.
 """
@@ -33,7 +33,7 @@ from refjs.models.all_scopes import (
 from refjs.models.explorer import Exploration, Progress, Violation, explore
 from refjs.models.raft_scopes import counterexample_to_yaml_plan
 from refjs.models.raft_small import RaftModel, Scope
-from refjs.models.saved_levels import SavedLevels
+from refjs.models.saved_layers import SavedLayers
 from refjs.models.specification import spin_report
 from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
@@ -150,7 +150,7 @@ def _explore_with_checkpoints(scope: Scope, states_max: int, kept: Path, progres
     """Explore a Raft scope, resuming from the checkpoint file ``kept``."""
     model = RaftModel(scope)
     try:
-        keeper = SavedLevels(kept, model, progress.log)
+        keeper = SavedLayers(kept, model, progress.log)
     except OSError as error:
         progress.log(f"cannot use {kept} ({error.strerror}), so this exploration will not be resumable")
         return explore(model, states_max=states_max, on_progress=progress)

@@ -33,23 +33,23 @@ class Found(Generic[S]):
 
 @final
 @dataclass(frozen=True, slots=True)
-class Level(Generic[S]):
-    """All states at one depth of the search, and the number of transitions out of the previous level."""
+class Layer(Generic[S]):
+    """All states at one depth of the search, and the number of transitions out of the previous layer."""
 
     states: list[S]
     transitions: int
 
 
-class LevelStore(ABC, Generic[S]):
-    """Saves the levels of a breadth-first search, so that another process can resume the search."""
+class LayerStore(ABC, Generic[S]):
+    """Saves the layers of a breadth-first search, so that another process can resume the search."""
 
     @abstractmethod
-    def load_saved_levels(self) -> list[Level[S]]:
-        """Return the saved levels, excluding the initial state. Call this method only once."""
+    def load_saved_layers(self) -> list[Layer[S]]:
+        """Return the saved layers, excluding the initial state. Call this method only once."""
 
     @abstractmethod
-    def save_level(self, level: Level[S]) -> None:
-        """Save the next level of the search."""
+    def save_layer(self, layer: Layer[S]) -> None:
+        """Save the next layer of the search."""
 
 
 class Model(ABC, Generic[S]):
@@ -139,55 +139,55 @@ def explore(
     *,
     states_max: int,
     on_progress: Callable[[Progress], None] = ignore_progress,
-    store: LevelStore[S] | None = None,
+    store: LayerStore[S] | None = None,
 ) -> Exploration:
     """Search ``model`` breadth-first, and stop after about ``states_max`` states.
 
-    The search calls ``on_progress`` periodically. If ``store`` contains saved levels, the search resumes after the last
-    saved level.
+    The search calls ``on_progress`` periodically. If ``store`` contains saved layers, the search resumes after the last
+    saved layer.
     """
     start = model.initial()
     seen = {start}
-    levels = [[start]]
+    layers = [[start]]
     transitions = 0
-    for known in [] if store is None else store.load_saved_levels():
+    for known in [] if store is None else store.load_saved_layers():
         seen.update(known.states)
-        levels.append(known.states)
+        layers.append(known.states)
         transitions += known.transitions
     bad = start if model.violated_property(start) else None
-    while levels[-1] and bad is None and len(seen) < states_max:
-        level, found, before = levels[-1], list[S](), transitions
-        levels.append(found)
-        for at in range(0, len(level), PORTION):
-            added = model.add_successors(level[at : at + PORTION], seen)
+    while layers[-1] and bad is None and len(seen) < states_max:
+        layer, found, before = layers[-1], list[S](), transitions
+        layers.append(found)
+        for at in range(0, len(layer), PORTION):
+            added = model.add_successors(layer[at : at + PORTION], seen)
             found += added.states
             transitions += added.transitions
             bad = added.bad
-            on_progress(Progress(len(seen), len(levels) - 1, len(level) - at + len(found)))
+            on_progress(Progress(len(seen), len(layers) - 1, len(layer) - at + len(found)))
             if bad is not None or len(seen) >= states_max:
                 break
         else:
             if store is not None:
-                store.save_level(Level(found, transitions - before))
-    complete = not levels[-1] and bad is None
-    if not levels[-1]:
-        del levels[-1]
+                store.save_layer(Layer(found, transitions - before))
+    complete = not layers[-1] and bad is None
+    if not layers[-1]:
+        del layers[-1]
     violation = (
-        None if bad is None else Violation(model.violated_property(bad), _trace_counterexample(model, levels, bad))
+        None if bad is None else Violation(model.violated_property(bad), _trace_counterexample(model, layers, bad))
     )
-    return Exploration(len(seen), transitions, len(levels) - 1, complete, violation)
+    return Exploration(len(seen), transitions, len(layers) - 1, complete, violation)
 
 
-def _trace_counterexample(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
-    """Return the steps from the initial state to ``bad``, which must be in the last of ``levels``.
+def _trace_counterexample(model: Model[S], layers: list[list[S]], bad: S) -> tuple[str, ...]:
+    """Return the steps from the initial state to ``bad``, which must be in the last of ``layers``.
 
     The path is built backwards from the violating state, by choosing a predecessor at each earlier search depth.
     """
     steps: list[str] = []
     after = bad
-    for level in reversed(levels[:-1]):
+    for layer in reversed(layers[:-1]):
         before, after = next(
-            (state, successor) for state in level for successor in model.successors(state) if successor == after
+            (state, successor) for state in layer for successor in model.successors(state) if successor == after
         )
         steps.append(model.explain(before, after))
         after = before

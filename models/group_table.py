@@ -229,8 +229,8 @@ class GroupTable:
         """Return the ID of each server's state in ``state``."""
         return [cell.server for cell in self.decode_state_to_cells(state)]
 
-    def add_successors(self, level: list[int], seen: set[int]) -> tuple[list[int], int, int]:
-        """Add the successors of all states in ``level`` to ``seen``.
+    def add_successors(self, layer: list[int], seen: set[int]) -> tuple[list[int], int, int]:
+        """Add the successors of all states in ``layer`` to ``seen``.
 
         Return the new states, the number of transitions, and the first new state that violates a property. If no new
         state violates a property, -1 is returned in place of the violating state.
@@ -238,7 +238,7 @@ class GroupTable:
         found: list[int] = []
         transitions = 0
         bad = -1
-        for state in level:
+        for state in layer:
             successors = self.successor_states(state)
             transitions += len(successors)
             for successor in successors:

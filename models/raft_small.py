@@ -163,8 +163,8 @@ class RaftModel(Model[int]):
     def successors(self, state: int) -> list[int]:
         return self.table.successor_states(state)
 
-    def add_successors(self, level: list[int], seen: set[int]) -> Found[int]:
-        states, transitions, bad = self.table.add_successors(level, seen)
+    def add_successors(self, layer: list[int], seen: set[int]) -> Found[int]:
+        states, transitions, bad = self.table.add_successors(layer, seen)
         return Found(states, transitions, None if bad < 0 else bad)
 
     def violated_property(self, state: int) -> str:

@@ -138,10 +138,10 @@ def test_state_space_reductions_do_not_change_the_verdict() -> None:
 def described(scope: Scope) -> set[Description]:
     """Return every state of a scope, in full."""
     model = RaftModel(scope)
-    level = [model.initial()]
-    seen = set(level)
-    while level:
-        level = model.add_successors(level, seen).states
+    layer = [model.initial()]
+    seen = set(layer)
+    while layer:
+        layer = model.add_successors(layer, seen).states
     return {model.decode_state(state) for state in seen}
 
 

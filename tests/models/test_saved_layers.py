@@ -9,7 +9,7 @@ import pytest
 
 from refjs.models.explorer import Exploration, explore
 from refjs.models.raft_small import RaftModel, Scope
-from refjs.models.saved_levels import SavedLevels
+from refjs.models.saved_layers import SavedLayers
 
 SCOPE = Scope("small", terms_max=1, log_max=1, crash=False)
 
@@ -17,7 +17,7 @@ SCOPE = Scope("small", terms_max=1, log_max=1, crash=False)
 def explored(path: Path, states_max: int, reported: list[str], scope: Scope = SCOPE) -> Exploration:
     """Explore as a new process would, with only the file left from earlier explorations."""
     model = RaftModel(scope)
-    keeper = SavedLevels(path, model, reported.append)
+    keeper = SavedLayers(path, model, reported.append)
     seen = explore(model, states_max=states_max, store=keeper)
     keeper.close_and_delete_if_done(done=seen.complete)
     return seen
@@ -38,7 +38,7 @@ def test_resumed_exploration_gives_the_same_result(tmp_path: Path, scope: Scope)
 
 
 def test_torn_or_corrupt_checkpoint_is_explored_again(tmp_path: Path) -> None:
-    """A torn write loses one level. A flipped bit loses its own level and all later ones."""
+    """A torn write loses one layer. A flipped bit loses its own layer and all later ones."""
     path, reported = tmp_path / "small.levels", list[str]()
     whole = explored(path, 1_000_000, reported)
     explored(path, whole.states // 2, reported)
@@ -63,7 +63,7 @@ def test_checkpoint_of_another_scope_restarts_the_exploration(tmp_path: Path) ->
 def test_two_explorations_do_not_share_a_file(tmp_path: Path) -> None:
     """The second exploration gets an error because the file is in use."""
     path = tmp_path / "small.levels"
-    first = SavedLevels(path, RaftModel(SCOPE), lambda _: None)
+    first = SavedLayers(path, RaftModel(SCOPE), lambda _: None)
     with pytest.raises(BlockingIOError):
-        SavedLevels(path, RaftModel(SCOPE), lambda _: None)
+        SavedLayers(path, RaftModel(SCOPE), lambda _: None)
     first.close_and_delete_if_done(done=True)

@@ -1,6 +1,6 @@
 """Checkpoint files that let an interrupted model-checking run resume from its last complete search depth.
 
-A level is the set of all states at one depth of the breadth-first search. Each state is an integer that can be decoded
+A layer is the set of all states at one depth of the breadth-first search. Each state is an integer that can be decoded
 only with the lookup tables of the search that produced it. A checkpoint therefore also stores the model queries that
 built the lookup tables. A new process rebuilds the lookup tables by replaying the saved queries. Replaying a few
 thousand steps of the production code is enough to restore millions of states.
@@ -19,7 +19,7 @@ from typing import BinaryIO, Final, TypeAlias, final
 from zlib import crc32
 
 import refjs.core.raft
-from refjs.models.explorer import Level, LevelStore
+from refjs.models.explorer import Layer, LayerStore
 from refjs.models.raft_small import RaftModel
 
 OnProgress: TypeAlias = Callable[[str], None]
@@ -31,7 +31,7 @@ _NUMBER: Final = re.compile(rb"[0-9a-f]{8}")
 
 
 @final
-class SavedLevels(LevelStore[int]):
+class SavedLayers(LayerStore[int]):
     """Saves each completed depth of a search in a checkpoint file, which is locked against other processes."""
 
     def __init__(self, path: Path, model: RaftModel, on_progress: OnProgress) -> None:
@@ -61,18 +61,18 @@ class SavedLevels(LevelStore[int]):
             self._file.write(head)
             self._file.flush()
 
-    def load_saved_levels(self) -> list[Level[int]]:
-        """Return the saved levels in order of depth, and rebuild the model's tables. Call this method only once."""
-        levels: list[Level[int]] = []
+    def load_saved_layers(self) -> list[Layer[int]]:
+        """Return the saved layers in order of depth, and rebuild the model's tables. Call this method only once."""
+        layers: list[Layer[int]] = []
         while True:
             begin = self._file.tell()
-            level = self._read_next_level()
-            if level is None:
-                self._file.truncate(begin)  # Drop a level that was only partly written.
-                return levels
-            levels.append(level)
+            layer = self._read_next_layer()
+            if layer is None:
+                self._file.truncate(begin)  # Drop a layer that was only partly written.
+                return layers
+            layers.append(layer)
 
-    def _read_next_level(self) -> Level[int] | None:
+    def _read_next_layer(self) -> Layer[int] | None:
         line = self._file.readline()
         size, checksum, text = line[:_DIGITS], line[_DIGITS : 2 * _DIGITS], line[2 * _DIGITS :]
         data = self._file.read(int(size, 16)) if _NUMBER.fullmatch(size) else b""
@@ -83,13 +83,13 @@ class SavedLevels(LevelStore[int]):
         self._remember_table_sizes()
         states = array("Q")
         states.frombytes(data)
-        return Level(states.tolist(), saved["transitions"])
+        return Layer(states.tolist(), saved["transitions"])
 
-    def save_level(self, level: Level[int]) -> None:
+    def save_layer(self, layer: Layer[int]) -> None:
         """Append all states at one completed search depth to the checkpoint file."""
-        data = array("Q", level.states).tobytes()
+        data = array("Q", layer.states).tobytes()
         saved = {
-            "transitions": level.transitions,
+            "transitions": layer.transitions,
             "asked": self._model.asked[self._asked :],
             "cells": self._model.table.cells_added_since(self._cells),
         }
