@@ -95,7 +95,7 @@ from refjs.core.types.config import Placement, StorageKind
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
-from refjs.core.types.rules_level import RulesLevel
+from refjs.core.types.rule_set import RuleSet
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import ConnId, Nanos, ServerId
 
@@ -694,8 +694,8 @@ class Node:
         return self.broker.max_payload
 
     @property
-    def rules(self) -> RulesLevel:
-        """The rules level in force. The embedding application must refuse a peer that cannot follow it."""
+    def rules(self) -> RuleSet:
+        """The rule set in force. The embedding application must refuse a peer that cannot follow it."""
         return self._cluster_view.rules
 
     @property

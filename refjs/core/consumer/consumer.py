@@ -37,7 +37,7 @@ from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config, encode_config
 from refjs.core.types.records import SequenceInfo
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.steps import CHUNK, Steps, finish
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_11, RulesLevel
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_11, RuleSet
 from refjs.core.types.units import Nanos, Seq
 
 
@@ -28,7 +28,7 @@ class Deliver:
         seqs: list[Seq],
         timestamp: Nanos,
         revision: int,
-        rules: RulesLevel = ORIGINAL_RULES,
+        rules: RuleSet = ORIGINAL_RULES,
         repeats: list[Seq] | None = None,
     ) -> None:
         self.seqs = seqs
@@ -57,7 +57,7 @@ class Acknowledge:
 
     __slots__ = ("consumer_seq", "rules", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.consumer_seq = consumer_seq
         self.timestamp = timestamp
@@ -104,7 +104,7 @@ class Terminate:
 
     __slots__ = ("consumer_seq", "rules", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.consumer_seq = consumer_seq
         self.timestamp = timestamp

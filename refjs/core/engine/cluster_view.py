@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.types.config import Placement, StreamConfig
-from refjs.core.types.rules_level import LATEST_RULES, REQUIRED_RULES, RulesLevel
+from refjs.core.types.rule_set import LATEST_RULES, REQUIRED_RULES, RuleSet
 
 if TYPE_CHECKING:
     from refjs.core.engine.cluster_state import ConsumerList, GroupView
@@ -33,8 +33,8 @@ class ClusterView(ABC):
 
     is_standalone: bool = False
     """Whether the server runs without a cluster."""
-    rules: RulesLevel = REQUIRED_RULES
-    """The rules level in force, which is the highest level of an entry that a leader may propose. It never falls."""
+    rules: RuleSet = REQUIRED_RULES
+    """The rule set in force, which is the latest one that a leader may give an entry. It never goes back."""
     configured_peers: int = 0
     """The number of other servers that the configured routes may lead to. The embedder keeps it up to date."""
 

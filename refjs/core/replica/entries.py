@@ -30,14 +30,14 @@ from refjs.core.stream.entries import (
 )
 from refjs.core.stream.snapshot import read_message, write_message
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.rules_level import (
+from refjs.core.types.rule_set import (
     ORIGINAL_RULES,
     RULES_7,
     RULES_8,
     RULES_9,
     RULES_10,
     RULES_11,
-    RulesLevel,
+    RuleSet,
     kind_for_rules,
 )
 from refjs.core.types.units import Nanos, Seq
@@ -53,7 +53,7 @@ class Adopt:
 
     __slots__ = ("config", "revision", "rules", "timestamp")
 
-    def __init__(self, config: bytes, revision: int, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, config: bytes, revision: int, timestamp: Nanos, *, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.config = config
         self.revision = revision
         self.timestamp = timestamp
@@ -69,7 +69,7 @@ class PublishBatch:
 
     __slots__ = ("messages", "rules")
 
-    def __init__(self, messages: list[Publish], *, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, messages: list[Publish], *, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.messages = messages
         self.rules = rules
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer
-from refjs.core.types.rules_level import REQUIRED_RULES, RulesLevel
+from refjs.core.types.rule_set import REQUIRED_RULES, RuleSet
 from refjs.core.types.units import Nanos, Subject
 
 
@@ -275,14 +275,14 @@ class RemoveStream:
 
 @final
 class RaiseRules:
-    """Record that every server of the cluster can follow the level ``rules`` (``cluster.groups.rules_in_force``).
+    """Record that every server of the cluster can follow the rule set ``rules`` (``cluster.groups.rules_in_force``).
 
     The entry concerns no stream, so its account, name and group are empty.
     """
 
     __slots__ = ("account", "group", "name", "rules")
 
-    def __init__(self, rules: RulesLevel) -> None:
+    def __init__(self, rules: RuleSet) -> None:
         self.rules = rules
         self.account = self.name = self.group = ""
 
@@ -356,8 +356,8 @@ def sanitize_file_name(name: str) -> str:
     )
 
 
-def write_assignments(assignments: list[AssignStream], rules: RulesLevel = REQUIRED_RULES) -> bytes:
-    """Encode all stream assignments canonically, after the recorded level ``rules``, for a snapshot of the metadata.
+def write_assignments(assignments: list[AssignStream], rules: RuleSet = REQUIRED_RULES) -> bytes:
+    """Encode all stream assignments canonically, after the recorded rule set ``rules``, for a snapshot of the metadata.
 
     Reply subjects are omitted from the snapshot, because the create requests have already been answered.
     """
@@ -382,13 +382,13 @@ def read_assignments(data: bytes) -> list[AssignStream]:
     return assignments
 
 
-def read_snapshot_rules(data: bytes) -> RulesLevel:
-    """Return the level in the output of ``write_assignments``."""
+def read_snapshot_rules(data: bytes) -> RuleSet:
+    """Return the rule set in the output of ``write_assignments``."""
     return read_recorded_rules(Reader(data).blob()) if data else REQUIRED_RULES
 
 
-def read_recorded_rules(entry: bytes) -> RulesLevel:
-    """Return the level that an encoded entry records, or the required level. No other kind of entry is decoded."""
+def read_recorded_rules(entry: bytes) -> RuleSet:
+    """Return the rule set that an encoded entry records, or the required one. No other kind of entry is decoded."""
     reader = Reader(entry)
     return reader.u64() if reader.u64() == _RAISE_RULES else REQUIRED_RULES
 

@@ -85,7 +85,7 @@ from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
-from refjs.core.types.rules_level import RULES_7, RULES_8, RULES_11
+from refjs.core.types.rule_set import RULES_7, RULES_8, RULES_11
 from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
@@ -140,7 +140,7 @@ class Replica:
         self.applies_format_5 = False
         """Whether the entries being applied were logged in store format 5 or earlier (``migration.old_entries``).
 
-        Two rules of those versions have no rules level. Retention ignored the consumers of a subject with an empty
+        Two rules of those versions have no rule set. Retention ignored the consumers of a subject with an empty
         token, and a schedule reformatted the headers of its message.
         """
 

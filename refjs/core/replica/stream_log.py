@@ -51,7 +51,7 @@ from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.profile import Profile
-from refjs.core.types.rules_level import LATEST_RULES
+from refjs.core.types.rule_set import LATEST_RULES
 from refjs.core.types.steps import WHOLE_TURN, Steps, finish
 from refjs.core.types.units import Nanos, Seq
 

@@ -14,7 +14,7 @@ from refjs.core.storage.codec import Reader, Writer
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.origins import parse_source_header
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.rules_level import ORIGINAL_RULES, RulesLevel
+from refjs.core.types.rule_set import ORIGINAL_RULES, RuleSet
 from refjs.core.types.units import Nanos, Seq, Subject
 
 MIRROR: Final = ""
@@ -36,7 +36,7 @@ class Copied:
     ``identity`` identifies the origin stream, and changes if that stream is deleted and created again. ``identity`` is
     empty if the origin stream's server does not report stream identities.
 
-    From ``RULES_8``, a mirror adds the message's ID to its duplicate window. The message has a level of its own.
+    From ``RULES_8``, a mirror adds the message's ID to its duplicate window. The message has a rule set of its own.
 
     ``origin_time`` and ``offset`` need ``RULES_11``. ``Position`` explains them. ``previous`` and ``seq`` include the
     offset, so they keep rising even if the origin uses its sequences again.
@@ -50,7 +50,7 @@ class Copied:
         self.seq = seq
         self.identity = identity
         self.message = message
-        self.rules: RulesLevel = ORIGINAL_RULES
+        self.rules: RuleSet = ORIGINAL_RULES
         self.origin_time: Nanos = 0
         self.offset = 0
 
@@ -64,7 +64,7 @@ class PassOver:
 
     __slots__ = ("rules", "seq")
 
-    def __init__(self, seq: Seq, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, seq: Seq, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.rules = rules
 

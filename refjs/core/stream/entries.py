@@ -2,7 +2,7 @@
 
 Each log entry carries a timestamp chosen by the server that proposed it. Applying a log entry gives the same result on
 every replica and at any time, because the result depends only on the stream's state and the entry
-(docs/decisions/0002). ``types.rules_level`` explains the attribute ``rules``.
+(docs/decisions/0002). ``types.rule_set`` explains the attribute ``rules``.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from typing import Final, TypeAlias, assert_never, final
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at, zigzag_encode
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.rules_level import (
+from refjs.core.types.rule_set import (
     ORIGINAL_RULES,
     RULES_6,
     RULES_9,
     RULES_10,
     RULES_11,
-    RulesLevel,
+    RuleSet,
     kind_for_rules,
 )
 from refjs.core.types.units import Nanos, Seq, Subject
@@ -42,7 +42,7 @@ class Publish:
         self.body = body
         self.timestamp = timestamp
         self.location = 0
-        self.rules: RulesLevel = ORIGINAL_RULES
+        self.rules: RuleSet = ORIGINAL_RULES
 
 
 def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
@@ -66,7 +66,7 @@ class Expire:
 
     __slots__ = ("rules", "timestamp")
 
-    def __init__(self, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, timestamp: Nanos, *, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.timestamp = timestamp
         self.rules = rules
 
@@ -114,7 +114,7 @@ class DeleteMessage:
     __slots__ = ("erases", "rules", "seq", "timestamp")
 
     def __init__(
-        self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False, rules: RulesLevel = ORIGINAL_RULES
+        self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False, rules: RuleSet = ORIGINAL_RULES
     ) -> None:
         self.seq = seq
         self.timestamp = timestamp
@@ -129,13 +129,13 @@ class Fire:
     ``following`` is the time at which the schedule fires next. ``target`` is the subject of the new message. If
     ``target`` is empty, no subject transform applies and the message is stored on the subject in the schedule's
     ``Nats-Schedule-Target`` header. From ``RULES_10``, the firing empties the schedule's subject even if the new
-    message has no interest. Only a schedule's last firing may have that level.
+    message has no interest. Only a schedule's last firing may have that rule set.
     """
 
     __slots__ = ("following", "rules", "seq", "target", "timestamp")
 
     def __init__(
-        self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"", *, rules: RulesLevel = ORIGINAL_RULES
+        self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"", *, rules: RuleSet = ORIGINAL_RULES
     ) -> None:
         self.seq = seq
         self.following = following
@@ -154,7 +154,7 @@ class MessageLost:
 
     __slots__ = ("rules", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos, *, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.seq = seq
         self.timestamp = timestamp
         self.rules = rules
@@ -200,7 +200,7 @@ class Configure:
 
     __slots__ = ("config", "rules", "timestamp")
 
-    def __init__(self, config: bytes, timestamp: Nanos, *, rules: RulesLevel = ORIGINAL_RULES) -> None:
+    def __init__(self, config: bytes, timestamp: Nanos, *, rules: RuleSet = ORIGINAL_RULES) -> None:
         self.config = config
         self.timestamp = timestamp
         self.rules = rules

@@ -55,7 +55,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER, StreamState
-from refjs.core.types.rules_level import RULES_6, RULES_9, RULES_10, RULES_11, RulesLevel
+from refjs.core.types.rule_set import RULES_6, RULES_9, RULES_10, RULES_11, RuleSet
 from refjs.core.types.steps import Steps, finish, split_into_chunks
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
@@ -775,7 +775,7 @@ def _parse_publish_headers(entry: Publish) -> Conditions | None:
     return parse_publish_conditions(entry.body[: entry.header_size]) if entry.header_size else None
 
 
-def _is_delete_marker(block: bytes, rules: RulesLevel) -> bool:
+def _is_delete_marker(block: bytes, rules: RuleSet) -> bool:
     """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
     has_reason = bool(get(block, _REASON)) if rules >= RULES_9 else has_header(block, _REASON)
     return has_reason or get(block, b"KV-Operation") == b"PURGE"

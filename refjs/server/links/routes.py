@@ -31,7 +31,7 @@ from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Effect, Event
 from refjs.core.engine.router import RouteTo
 from refjs.core.types.log_line import Level
-from refjs.core.types.rules_level import REQUIRED_RULES
+from refjs.core.types.rule_set import REQUIRED_RULES
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.server.connection import SocketConnection
 from refjs.server.current_config import CurrentConfig

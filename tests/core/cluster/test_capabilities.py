@@ -14,7 +14,7 @@ from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.metadata_entries import MetaEntry
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities, Capability
-from refjs.core.types.rules_level import RULES_10, RULES_11
+from refjs.core.types.rule_set import RULES_10, RULES_11
 from refjs.core.types.units import SECOND, ServerId
 from refjs.core.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
@@ -45,14 +45,14 @@ def test_capabilities_of_a_later_version_are_ignored() -> None:
     assert incompatibility_reason(OURS, theirs) == ""
 
 
-def test_a_server_of_0_5_0_is_refused_only_by_a_cluster_that_has_adopted_level_11() -> None:
-    """Such a server could not apply the entries of that level."""
+def test_a_server_of_0_5_0_is_refused_only_by_a_cluster_that_has_adopted_rule_set_11() -> None:
+    """Such a server could not apply the entries of that rule set."""
     theirs = _hello(refjs_capabilities=[each.value for each in REQUIRED_CAPABILITIES])
     assert incompatibility_reason(OURS, theirs, RULES_10) == ""
     assert incompatibility_reason(OURS, theirs, RULES_11).endswith('upgrade it to the version of "a"')
 
 
-def _list_levels(net: ClusterNet) -> list[int]:
+def _list_rule_sets(net: ClusterNet) -> list[int]:
     return [node.rules for node in net.nodes.values()]
 
 
@@ -73,7 +73,7 @@ def _start_mixed_cluster() -> ClusterNet:
     return net
 
 
-def test_the_level_rises_only_after_every_member_has_announced_it() -> None:
+def test_the_rule_set_rises_only_after_every_member_has_announced_it() -> None:
     """A member that is down, or has not connected since the start, may still run the older version."""
     net = _start_mixed_cluster()
     for name in net.names:
@@ -83,26 +83,26 @@ def test_the_level_rises_only_after_every_member_has_announced_it() -> None:
         net.start(name)
     net.run(30 * SECOND)
     assert net.leader()
-    assert _list_levels(net) == [RULES_10] * 2
+    assert _list_rule_sets(net) == [RULES_10] * 2
     net.names.append("n3")
     net.start_server_with_routes("n3")
     net.run(5 * SECOND)
-    assert _list_levels(net) == [RULES_11] * 3
+    assert _list_rule_sets(net) == [RULES_11] * 3
 
 
-def test_a_member_of_an_older_version_keeps_the_cluster_at_level_10() -> None:
-    """The level rises as soon as that member has returned with this version."""
+def test_a_member_of_an_older_version_keeps_the_cluster_at_rule_set_10() -> None:
+    """The rule set rises as soon as that member has returned with this version."""
     net = _start_mixed_cluster()
     net.run(5 * SECOND)
-    assert _list_levels(net) == [RULES_10] * 3
+    assert _list_rule_sets(net) == [RULES_10] * 3
     _announce(net, "n3", ALL_CAPABILITIES)
     net.run(2 * SECOND)
-    assert _list_levels(net) == [RULES_11] * 3
+    assert _list_rule_sets(net) == [RULES_11] * 3
 
 
 @pytest.mark.parametrize("compact_entries", [10_000, 3], ids=["log", "snapshot"])
-def test_a_restarted_server_has_the_level_before_it_reaches_another_server(compact_entries: int) -> None:
-    """The level is read from the metadata log or its snapshot. A server without a store gets it from the leader."""
+def test_a_restarted_server_has_the_rule_set_before_it_reaches_another_server(compact_entries: int) -> None:
+    """The rule set is read from the metadata log or its snapshot. A server without a store gets it from the leader."""
     net = cluster(compact_entries=compact_entries, retain_entries=0)
     assert net.nodes[net.leader()].rules == RULES_11
     for number in range(8):
@@ -115,7 +115,7 @@ def test_a_restarted_server_has_the_level_before_it_reaches_another_server(compa
     for name in net.names:
         net.kill(name)
     net.start(wiped)
-    assert _list_levels(net) == [RULES_11]
+    assert _list_rule_sets(net) == [RULES_11]
 
 
 def test_the_kinds_of_log_entry_are_those_of_the_current_store_format() -> None:

@@ -10,7 +10,7 @@ from refjs.core.consumer.consumer import Consumer, Start
 from refjs.core.consumer.entries import Acknowledge, AdvanceTime, ExhaustDeliveries, InProgress, Nak, Requeue, Terminate
 from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.rules_level import RULES_10, RULES_11
+from refjs.core.types.rule_set import RULES_10, RULES_11
 from refjs.core.types.units import SECOND, Seq
 from tests.core.consumer.test_reset import consumer_at, deliver
 
@@ -92,7 +92,7 @@ def test_redeliveries_after_nak_are_ordered_by_due_time() -> None:
 @pytest.mark.req("CON-ACK-004")
 @pytest.mark.parametrize(("rules", "left"), [(RULES_11, []), (RULES_10, [3])])
 def test_ack_all_for_a_removed_redelivery_leaves_later_acks_valid(rules: int, left: list[Seq]) -> None:
-    """An entry of an earlier level keeps its outcome: it raises the ack floor above the delivery of message 3."""
+    """An entry of an earlier rule set keeps its outcome: it raises the ack floor above the delivery of message 3."""
     consumer = Consumer("C", ConsumerConfig(name="C", ack_policy=AckPolicy.ALL), 0, Start(1, 10, []))
     deliver(consumer, 1, 2, 3)
     deliver(consumer, 2)

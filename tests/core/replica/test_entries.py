@@ -15,7 +15,7 @@ from refjs.core.replica.metadata_entries import (
 )
 from refjs.core.storage.codec import CorruptData
 from refjs.core.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 
 FIELDS = ("name", "subject", "seq", "keep", "timestamp", "start", "end", "limit")
 """The fields of the removal entries, listed here because a compiled class does not expose its fields."""

@@ -39,7 +39,7 @@ from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Fire, Pu
 from refjs.core.types.config import AckPolicy, ConsumerConfig, Discard, Retention, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_10
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_10
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.core.wire import headers
 
@@ -72,7 +72,7 @@ consumer_configs = st.builds(
     max_deliver=st.sampled_from([-1, 1, 2]),
     filter_subject=st.sampled_from(["", "a", "b.>"]),
 )
-rules_levels = st.integers(ORIGINAL_RULES, RULES_10)
+rule_sets = st.integers(ORIGINAL_RULES, RULES_10)
 pairs = st.sampled_from([
     [],
     [(b"Nats-Msg-Id", b"1")],
@@ -111,7 +111,7 @@ def messages(draw: st.DrawFn, now: int) -> Publish:
     """Draw a message with any of the headers."""
     block = headers.build(b"", draw(pairs))
     message = Publish(draw(subjects), len(block), block + b"x", now)
-    message.rules = draw(rules_levels) if b"purge" in block else ORIGINAL_RULES
+    message.rules = draw(rule_sets) if b"purge" in block else ORIGINAL_RULES
     return message
 
 
@@ -139,16 +139,16 @@ KINDS: Final[st.SearchStrategy[Kind]] = st.sampled_from([
     lambda now: st.builds(ForConsumer, names, consumer_entries(now)),
     messages,
     lambda now: st.builds(Publishes, st.lists(messages(now), min_size=1, max_size=3)),
-    lambda now: st.builds(PublishBatch, st.lists(messages(now), min_size=1, max_size=3), rules=rules_levels),
+    lambda now: st.builds(PublishBatch, st.lists(messages(now), min_size=1, max_size=3), rules=rule_sets),
     lambda now: st.builds(CreateConsumer, names, consumer_configs.map(encode_config), st.just(now)),
     lambda _: st.builds(DeleteConsumer, names, keeps_messages=st.booleans()),
     lambda now: st.builds(Purge, st.sampled_from([b"", b"a", b"b.>"]), seqs, st.just(0), st.just(now)),
     lambda now: st.builds(DeleteMessage, seqs, st.just(now)),
     lambda _: st.builds(PassOver, seqs),
-    lambda now: st.builds(Expire, st.just(now), rules=rules_levels),
+    lambda now: st.builds(Expire, st.just(now), rules=rule_sets),
     lambda now: st.builds(Fire, seqs, st.sampled_from([b"purge", b"2030-01-01T00:00:00Z"]), st.just(now)),
     lambda now: st.builds(Fire, seqs, st.just(b"purge"), st.just(now), rules=st.just(RULES_10)),
-    lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now), rules=rules_levels),
+    lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now), rules=rule_sets),
 ])  # fmt: skip
 """Functions that build the strategy for an entry at a given time, so that only the chosen strategy is built."""
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer, read_blob_at
 from refjs.core.stream.entries import Publish, read_published_body, write_stream_entry
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_10, RulesLevel
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_10, RuleSet
 
 _SIZES = st.sampled_from([0, 1, 127, 128, 129, 16_383, 16_384])
 
@@ -29,7 +29,7 @@ def test_blob_is_read_or_refused_as_by_the_reader(start: list[int], rest: int, a
 
 
 @given(_SIZES, _SIZES, _SIZES, st.sampled_from([ORIGINAL_RULES, RULES_10]))
-def test_body_of_a_publish_is_found_for_every_length(subject: int, header: int, size: int, rules: RulesLevel) -> None:
+def test_body_of_a_publish_is_found_for_every_length(subject: int, header: int, size: int, rules: RuleSet) -> None:
     """Each of the three lengths takes one, two or three bytes."""
     writer, entry = Writer(), Publish(b"s" * subject, header, b"b" * size, 1 << 60)
     entry.rules = rules

@@ -9,7 +9,7 @@ import pytest
 
 import refjs
 from refjs.core.storage.store_format import FORMAT
-from refjs.core.types.rules_level import LATEST_RULES
+from refjs.core.types.rule_set import LATEST_RULES
 from tests.support.released_refjs import COMMITS, PREVIOUS, check_out
 from tools.tidy import ROOT
 
@@ -29,6 +29,6 @@ def test_every_earlier_version_in_the_changelog_has_its_commit() -> None:
     assert set(versions[1:]) <= set(COMMITS)
 
 
-def test_each_rules_level_has_the_number_of_a_store_format() -> None:
-    """A release can therefore add only one level."""
+def test_each_rule_set_has_the_number_of_a_store_format() -> None:
+    """A release can therefore add only one rule set."""
     assert LATEST_RULES <= FORMAT

@@ -19,7 +19,7 @@ from refjs.core.engine.cluster_state import ConsumerList
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.config import ConsumerConfig
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import ServerId
 

@@ -136,7 +136,7 @@ class MembershipManager:
         status = self._roster.status(server)
         if status is None or not self._roster.is_staying(server, now):
             return False
-        if not self._roster.can_follow(server, self._view.rules):  # It connected just before the level was raised.
+        if not self._roster.can_follow(server, self._view.rules):  # It connected just before the rule set was raised.
             return False
         if server in self._members or not status.leader or status.leader in self._members:
             return True

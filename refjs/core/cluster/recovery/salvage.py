@@ -16,7 +16,7 @@ from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.replica import Replica
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.steps import finish
 from refjs.core.types.units import Seq
 

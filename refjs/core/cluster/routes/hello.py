@@ -12,7 +12,7 @@ from typing import Final, final
 
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities, Capability
-from refjs.core.types.rules_level import REQUIRED_RULES, RulesLevel, can_follow_rules
+from refjs.core.types.rule_set import REQUIRED_RULES, RuleSet, can_follow_rules
 from refjs.core.wire.record import parse_json_object
 
 PROTOCOL: Final = 2
@@ -115,8 +115,8 @@ def parse_hello(text: bytes) -> Hello | None:
     return None if given.failed else hello
 
 
-def incompatibility_reason(ours: Hello, theirs: Hello, rules: RulesLevel = REQUIRED_RULES) -> str:
-    """Return why two servers cannot form a cluster that follows the level ``rules``, or an empty string if they can."""
+def incompatibility_reason(ours: Hello, theirs: Hello, rules: RuleSet = REQUIRED_RULES) -> str:
+    """Return why two servers cannot form a cluster that follows ``rules``, or an empty string if they can."""
     if theirs.protocol == 0:
         return NOT_REFJS_TEXT
     if theirs.protocol != ours.protocol:

@@ -8,7 +8,7 @@ from typing import Final, final
 from refjs.core.cluster.routes.events import SendPeer
 from refjs.core.cluster.routes.messages import PeerMessage, ServerStatus
 from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities
-from refjs.core.types.rules_level import RulesLevel, can_follow_rules
+from refjs.core.types.rule_set import RuleSet, can_follow_rules
 from refjs.core.types.units import SECOND, Nanos, ServerId, next_beat
 
 STATUS_INTERVAL: Final[Nanos] = 2 * SECOND
@@ -75,8 +75,8 @@ class Roster:
         """Return the latest status of ``server``, or None if it has never reported a status."""
         return self._describe() if server == self.me else self._statuses.get(server)
 
-    def can_follow(self, server: str, rules: RulesLevel) -> bool:
-        """Return whether ``server`` is known to apply the level ``rules``, from its latest connection to this one."""
+    def can_follow(self, server: str, rules: RuleSet) -> bool:
+        """Return whether ``server`` is known to follow ``rules``, from its latest connection to this one."""
         return can_follow_rules(self._capabilities.get(server, REQUIRED_CAPABILITIES), rules)
 
     def heard_at(self, server: ServerId) -> Nanos:

@@ -42,7 +42,7 @@ from refjs.core.subject.interest import Interest
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.rules_level import REQUIRED_RULES, RulesLevel
+from refjs.core.types.rule_set import REQUIRED_RULES, RuleSet
 from refjs.core.types.units import Subject
 
 if TYPE_CHECKING:
@@ -77,8 +77,8 @@ class JetStream(AccountWatcher):
         """Whether JetStream has been shut down on this server."""
         self.fault = ""
         """A description of the disk error that shut JetStream down, or an empty string."""
-        self.recorded_rules: RulesLevel = REQUIRED_RULES
-        """The rules level that the applied metadata records. A standalone server records none."""
+        self.recorded_rules: RuleSet = REQUIRED_RULES
+        """The rule set that the applied metadata records. A standalone server records none."""
         self.meta: Log[MetaEntry]
         self.meta, held = engine.logs.open_meta()
         engine.accounts.add_watcher(self)
@@ -273,7 +273,7 @@ class JetStream(AccountWatcher):
         own = [each for each in self.assignments() if not self._engine.logs.is_borrowed(each)]
         return write_assignments(own, self.recorded_rules)
 
-    def _adopt_rules(self, rules: RulesLevel) -> None:
+    def _adopt_rules(self, rules: RuleSet) -> None:
         view = self._engine.cluster_view
         self.recorded_rules, view.rules = max(self.recorded_rules, rules), max(view.rules, rules)
 

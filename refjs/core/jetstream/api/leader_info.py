@@ -13,7 +13,7 @@ from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.types.config import ConsumerLimits
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.steps import Steps
 
 ITEM: Final = "item"

@@ -42,7 +42,7 @@ from refjs.core.stream.search import select_in_steps
 from refjs.core.types.config import ConsumerLimits, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.records import StreamInfo, StreamState
-from refjs.core.types.rules_level import RULES_6
+from refjs.core.types.rule_set import RULES_6
 from refjs.core.types.steps import Steps
 
 SUBJECTS_PAGE: Final = 100_000

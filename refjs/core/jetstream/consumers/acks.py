@@ -11,7 +11,7 @@ from refjs.core.consumer.entries import Acknowledge, ConsumerEntry, InProgress, 
 from refjs.core.engine.router import Router
 from refjs.core.jetstream.consumers.reply_subjects import AckPosition, parse_clamped_number
 from refjs.core.replica.outcomes import GroupOutcome
-from refjs.core.types.rules_level import LATEST_RULES, RulesLevel
+from refjs.core.types.rule_set import LATEST_RULES, RuleSet
 from refjs.core.types.units import Nanos, Subject
 from refjs.core.wire import headers
 
@@ -56,7 +56,7 @@ def is_ack_or_term(payload: bytes) -> bool:
 
 
 def ack_payload_to_log_entry(
-    payload: bytes, position: AckPosition, timestamp: Nanos, rules: RulesLevel = LATEST_RULES
+    payload: bytes, position: AckPosition, timestamp: Nanos, rules: RuleSet = LATEST_RULES
 ) -> Ack:
     """Convert an ack payload to a consumer log entry. An unknown ack payload produces no log entry (CON-ACK-001)."""
     if is_plain_ack(payload):

@@ -60,7 +60,7 @@ from refjs.core.stream.search import PAGE_WORK
 from refjs.core.types.config import AckPolicy, ReplayPolicy
 from refjs.core.types.message import LostMessage, Message, StoredMessage
 from refjs.core.types.records import ConsumerInfo, GroupInfo
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_11
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_11
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
 

@@ -19,7 +19,7 @@ from refjs.core.engine.engine import Engine
 from refjs.core.engine.receipts import Receipt
 from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StorageKind, StreamConfig
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.units import Seq, Subject
 
 

@@ -26,7 +26,7 @@ from refjs.core.stream.store import stored_size
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind
 from refjs.core.types.json_text import quote
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_7
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_7
 from refjs.core.types.units import Nanos, Seq, Subject
 
 

@@ -7,7 +7,7 @@ from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.stream.entries import Expire
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_10, RulesLevel
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_10, RuleSet
 from refjs.core.types.units import Nanos
 
 
@@ -22,5 +22,5 @@ def make_adopt_entry(assignment: AssignStream, timestamp: Nanos) -> Adopt:
     return Adopt(assignment.config, assignment.revision, timestamp, rules=rules)
 
 
-def _choose_delete_marker_rules(config: StreamConfig) -> RulesLevel:
+def _choose_delete_marker_rules(config: StreamConfig) -> RuleSet:
     return RULES_10 if config.subject_delete_marker_ttl > 0 else ORIGINAL_RULES

@@ -48,7 +48,7 @@ from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
 from refjs.core.stream.store import MessageStore, stored_size_for_length
 from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.rules_level import RULES_11
+from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
 

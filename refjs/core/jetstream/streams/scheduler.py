@@ -30,7 +30,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, StoredMessage
-from refjs.core.types.rules_level import ORIGINAL_RULES
+from refjs.core.types.rule_set import ORIGINAL_RULES
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.core.wire.headers import has_header, replace_value
 

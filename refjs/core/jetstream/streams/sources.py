@@ -44,7 +44,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo, StreamInfo
-from refjs.core.types.rules_level import ORIGINAL_RULES, RULES_8, RULES_11
+from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_8, RULES_11
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 
