@@ -1,29 +1,31 @@
-"""The traffic of one client connection, as it passes between the socket and the core.
+"""The ``Link`` between a socket and the core of a test server.
 
-A conversation takes control requests out of the traffic, applies the fault rules, and reports deliveries and acks to
-``Reactions``. The core never sees a control request, so no stream stores one and no rule affects one.
+A conversation takes control requests out of the traffic, and reports deliveries and acks to ``Reactions``. The core
+never sees a control request, so no stream stores one and no rule affects one.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, Protocol, assert_never, final
+from typing import Final, Protocol, cast, final
 
 from refjs.control import traffic
 from refjs.control.api import Api
 from refjs.control.fields import ControlError, Json
+from refjs.control.frames import Frame, classify_client_frame, split_frames
+from refjs.control.link import Link, list_pending_headers
 from refjs.control.operations import SUBJECT_PREFIX, TOKEN_VARIABLE
 from refjs.control.reactions import Reactions
-from refjs.control.rules import Action, Rule, match_rules
+from refjs.control.rules import Rule, Rules
 from refjs.control.traffic import Traffic
 from refjs.core.account.connection_kind import ConnectionKind
 from refjs.core.api_json.delivery_requests import decode_pull_request
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.routes.events import NodeEffect, NodeEvent
 from refjs.core.engine.connection import Connection
-from refjs.core.engine.events import CloseConnection, ConnectionOpened, Received, Send
+from refjs.core.engine.events import CloseConnection, ConnectionClosed, ConnectionOpened, Received, Send
 from refjs.core.subject.grammar import matches
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.message import Message
@@ -37,8 +39,7 @@ from refjs.diagnosis.record import Decision, single_seq_ranges
 from refjs.server.listen import at
 
 _CONTROL: Final = SUBJECT_PREFIX.encode()
-_INJECTED: Final = "Injected Fault"
-_LOST_REPLIES_MAX: Final = 10_000
+_PULLS_MAX: Final = 10_000
 _NO_WEBSOCKET: Final = f"any web page can open a WebSocket, so control requests over one need {TOKEN_VARIABLE}"
 
 
@@ -61,7 +62,7 @@ class Shared(Protocol):
     api: Api
     id: str
     now: Nanos
-    rules: dict[int, Rule]
+    rules: Rules
     reactions: Reactions
     recorder: Recorder
     watcher: Watcher | None
@@ -71,11 +72,8 @@ class Shared(Protocol):
     def schedule_after_delay(self, delay: Nanos, action: Callable[[], None]) -> None:
         """Run ``action`` after ``delay`` on the test clock."""
 
-    def deliver_peer_messages(self) -> None:
-        """Deliver the messages between members until none is left."""
-
-    def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
-        """Kill the leader of ``stream`` for ``duration``. If there is none, kill the server named ``otherwise``."""
+    def disturb_server(self, rule: Rule, stream: str, own: str) -> None:
+        """Apply a rule to the leader of ``stream``, or to the server named ``own``."""
 
 
 class Host(Protocol):
@@ -96,13 +94,13 @@ class Host(Protocol):
 
 
 @final
-class Conversation:
+class Conversation(Link):
     """One client connection of a ``Member``."""
 
     def __init__(self, sandbox: Shared, member: Host, opened: ConnectionOpened) -> None:
+        super().__init__()
         self.member = member
         self.conn = opened.conn
-        self.is_closed = False
         self.pings = 0
         """The number of unanswered pings, including those that the core has sent."""
         self.is_silent = False
@@ -116,7 +114,6 @@ class Conversation:
         self._reason = ""
         self._pulls: dict[tuple[str, str], Message] = {}
         """The client's last pull request for each stream and consumer."""
-        self._lost_replies: dict[Subject, None] = {}
 
     @property
     def connection(self) -> Connection | None:
@@ -162,45 +159,56 @@ class Conversation:
     def ping(self) -> None:
         """Send a PING. The PONG proves that the server has everything that the client wrote before."""
         self.pings += 1
-        self._write_to_client(PING)
+        self._write_own_frame(PING)
 
     def notify_client_of_lost_pull(self, inbox: Subject, request: bytes) -> bool:
         """Tell the client that its pull request is gone, if it listens on ``inbox``. Return whether it was told."""
-        sid = b"" if Guarantee.FAST_FAILOVER in self._sandbox.without else self._sid_for_reply_subject(inbox)
+        sid = b"" if Guarantee.FAST_FAILOVER in self._sandbox.without else self._find_sid(inbox)
         if sid:
             self._sandbox.used_guarantees.add(Guarantee.FAST_FAILOVER)
             # jnats pulls again only after these headers have lowered its count of requested messages.
-            pull = decode_pull_request(request)
-            pending = [(b"Nats-Pending-Messages", b"%d" % pull.batch), (b"Nats-Pending-Bytes", b"%d" % pull.max_bytes)]
-            status = headers.build(b"409 Leadership Change", pending)
-            self._write_to_client(encode.message(inbox, sid, b"", len(status), status))
+            status = headers.build(b"409 Leadership Change", list_pending_headers(request))
+            self._write_own_frame(encode.message(inbox, sid, b"", len(status), status))
         return bool(sid)
 
-    def _write_to_client(self, data: bytes) -> None:
+    def _write_own_frame(self, data: bytes) -> None:
+        """Write a frame of the test server itself, to which no rule applies."""
         if self._sandbox.watcher is not None:
             self._sandbox.watcher.record_sent(self, data)
+        self._write_to_client(data)
+
+    def _write_to_socket(self, data: bytes) -> None:
         self.member.emit(Send(self.conn, data))
 
-    def _match_and_record_fault_rule(self, seen: Traffic, message: Message) -> Rule | None:
-        """Return the rule that applies to a message, and record the hit for ``explain``."""
-        sandbox, connection, subject = self._sandbox, self.connection, seen.subject.decode(errors="replace")
-        if connection is None or connection.barred:
+    def _write_next_piece(self) -> None:
+        super()._write_next_piece()
+        self.member.flush()
+
+    def _leave_client_waiting(self) -> None:
+        self.mark_ended()
+        self._schedule(0, partial(self.member.turn, ConnectionClosed(self.conn)))
+
+    def _schedule(self, delay: Nanos, action: Callable[[], None]) -> None:
+        self._sandbox.schedule_after_delay(delay, action)
+
+    def _disturb_server(self, rule: Rule, stream: str) -> None:
+        self._sandbox.disturb_server(rule, stream, self.member.name)
+
+    def _choose_rule(self, frame: Frame) -> Rule | None:
+        """Return the rule that applies to a frame, and record the hit for ``explain``."""
+        sandbox, connection, seen, message = self._sandbox, self.connection, frame.seen, frame.message
+        if connection is None or (connection.barred and message is not None):
             return None
-        if (
-            sandbox.watcher is not None
-            and (chosen := sandbox.watcher.choose_fault_rule(self, seen, message)) is not None
-        ):
+        if sandbox.watcher and message and (chosen := sandbox.watcher.choose_fault_rule(self, seen, message)):
             return chosen
-        facts = {"on": seen.kind, "subject": subject, "stream": seen.stream, "consumer": seen.consumer}
-        identity = match_rules(sandbox.rules, facts | {"client": self.name})
+        identity = sandbox.rules.match(frame, self.name, sandbox.now)
         if identity is None:
             return None
+        rule, subject = sandbox.rules[identity].rule, backtick(seen.subject.decode(errors="replace"))
+        hit = f"the {seen.kind} message on {subject}" if message else "a frame of the connection"
         decision = Decision(
             "fault",
-            (
-                f"Fault {identity} ({backtick(str(sandbox.rules[identity]))}) hit the {seen.kind} message on "
-                f"{backtick(subject)}."
-            ),
+            f"Fault {identity} ({backtick(str(rule))}) hit {hit}.",
             change=f"End the fault with `heal {identity}`.",
             at=sandbox.now,
             account=connection.account.name,
@@ -208,11 +216,11 @@ class Conversation:
             consumer=seen.consumer,
             seqs=single_seq_ranges(seen.seq) if seen.seq else (),
             subject=printable(seen.subject),
-            msg_id=printable(headers.get(message.headers(), b"Nats-Msg-Id") or b""),
+            msg_id=printable(headers.get(message.headers() if message else b"", b"Nats-Msg-Id") or b""),
             client=printable(self.name),
         )
         sandbox.recorder.record.add(decision)
-        return sandbox.rules[identity]
+        return rule
 
     def _stream_name_for_subject(self, subject: Subject) -> str:
         """Return the name of the stream that stores what the client publishes on ``subject``, or an empty string."""
@@ -227,7 +235,7 @@ class Conversation:
 
     def receive(self, operations: list[Operation]) -> None:
         """Pass the client's operations to the core, except for control requests and messages that a rule takes."""
-        reactions, rules = self._sandbox.reactions, self._sandbox.rules or self._sandbox.watcher
+        reactions, has_rules = self._sandbox.reactions, bool(self._sandbox.rules or self._sandbox.watcher)
         passed: list[Operation] = []
         for operation in operations:
             if self.is_closed:
@@ -235,29 +243,27 @@ class Conversation:
             if isinstance(operation, Pong):
                 self.pings, self.is_silent = max(0, self.pings - 1), False
                 reactions.wake_waiter()
-            if not isinstance(operation, Message):
-                passed.append(operation)
-                continue
-            is_control = operation.subject.startswith(_CONTROL)
-            if is_control or rules:
-                self._pass_to_core(
-                    passed
-                )  # The earlier operations may include CONNECT, or the subscription for the reply.
-                passed = []
-            if is_control and self._start_control_request(operation):
-                continue
-            seen = traffic.classify_inbound(operation.subject)
-            if seen.kind == "pull" and len(self._pulls) < _LOST_REPLIES_MAX:
-                self._pulls[seen.stream, seen.consumer] = operation
-            reactions.record_client_message(seen, operation)
-            if rules and seen.kind == "publish":
-                seen = seen._replace(stream=self._stream_name_for_subject(seen.subject))
-            rule = self._match_and_record_fault_rule(seen, operation) if rules else None
-            if rule is None:
-                passed.append(operation)
+            elif isinstance(operation, Message):
+                if operation.subject.startswith(_CONTROL):
+                    self._pass_to_core(passed)  # These may include CONNECT, or the subscription for the reply.
+                    passed = []
+                    if self._start_control_request(operation):
+                        continue
+                seen = traffic.classify_inbound(operation.subject)
+                if seen.kind == "pull" and len(self._pulls) < _PULLS_MAX:
+                    self._pulls[seen.stream, seen.consumer] = operation
+                reactions.record_client_message(seen, operation)
+            if has_rules:
+                frame = classify_client_frame(operation)
+                if frame.seen.kind == "publish":
+                    frame.seen = frame.seen._replace(stream=self._stream_name_for_subject(frame.seen.subject))
+                self.pass_frame(frame)
             else:
-                self._apply_rule_to_inbound(rule, operation, seen.stream)
+                passed.append(operation)
         self._pass_to_core(passed)
+
+    def _write_to_server(self, frame: Frame) -> None:
+        self._pass_to_core([cast("Operation", frame.operation)])
 
     def _pass_to_core(self, operations: list[Operation]) -> None:
         if operations and not self.is_closed:
@@ -265,41 +271,7 @@ class Conversation:
             if isinstance(operations[0], Connect) and (connection := self.connection) is not None:
                 self._sandbox.reactions.record_connect(_stable_client_identity(connection))
 
-    def _apply_rule_to_inbound(self, rule: Rule, message: Message, stream: str) -> None:
-        match rule.action:
-            case Action.DROP:
-                pass
-            case Action.DELAY:
-                self._sandbox.schedule_after_delay(rule.duration, partial(self._pass_to_core, [message]))
-            case Action.DUPLICATE:
-                self._pass_to_core(
-                    [message, Message(message.subject, message.reply, message.header_size, message.body)]
-                )
-            case Action.REFUSE:
-                sid = self._sid_for_reply_subject(message.reply)
-                if sid:
-                    self._write_to_client(encode.message(message.reply, sid, b"", *rule.build_refusal_reply()))
-            case Action.DISCONNECT:
-                self.close(_INJECTED)
-            case Action.LOSE_REPLY:
-                self._forward_and_drop_reply(message)
-            case Action.CRASH_BEFORE_WRITE | Action.CRASH_AFTER_WRITE:
-                if rule.action is Action.CRASH_AFTER_WRITE:
-                    self._forward_and_drop_reply(message)
-                    self._sandbox.deliver_peer_messages()  # In a cluster, the write is complete after its replication.
-                self._sandbox.crash(stream, self.member.name, rule.duration)
-            case _:
-                assert_never(rule.action)
-
-    def _forward_and_drop_reply(self, message: Message) -> None:
-        if message.reply:
-            self._lost_replies[message.reply] = None
-            if len(self._lost_replies) > _LOST_REPLIES_MAX:
-                del self._lost_replies[next(iter(self._lost_replies))]
-        self._pass_to_core([message])
-
-    def _sid_for_reply_subject(self, reply: Subject) -> bytes:
-        """Return the ID of this client's subscription to ``reply``, or empty bytes if it has none."""
+    def _find_sid(self, reply: Subject) -> bytes:
         connection = self.connection
         subscriptions = connection.subs.values() if connection is not None and reply else ()
         return next((each.sid for each in subscriptions if matches(each.subject, reply)), b"")
@@ -314,9 +286,7 @@ class Conversation:
         if connection.rights is not None and not connection.rights.may_publish(message.subject):
             return False
         self._requests += 1
-        self._sandbox.api.run_in_background(
-            self._serve_control_request(message, self._sid_for_reply_subject(message.reply))
-        )
+        self._sandbox.api.run_in_background(self._serve_control_request(message, self._find_sid(message.reply)))
         return True
 
     async def _serve_control_request(self, message: Message, sid: bytes) -> None:
@@ -330,7 +300,7 @@ class Conversation:
         name = message.subject.removeprefix(_CONTROL).decode(errors="replace")
         reply = reply or await api.handle_control_request(self._sandbox.id, name, message.payload())
         if sid:
-            self._write_to_client(encode.msg(message.reply, sid, b"", json.dumps(reply).encode()))
+            self._write_own_frame(encode.msg(message.reply, sid, b"", json.dumps(reply).encode()))
         self._requests -= 1
         if self._reason:
             self.close(self._reason)
@@ -342,53 +312,27 @@ class Conversation:
         """Write the core's output to the socket, except for the messages that a rule takes."""
         if self.is_closed:
             return
-        if not self._sandbox.rules and not self._lost_replies and self._sandbox.watcher is None:
-            self._deliver_to_client(data)
-            return
-        for frame in _split_frames(data):
-            parsed = ClientParser().feed(frame)[0]
-            if not isinstance(parsed, MsgReceived):
-                self._deliver_to_client(frame)
-            elif parsed.subject in self._lost_replies:
-                del self._lost_replies[parsed.subject]
-            else:
-                seen = traffic.classify_outbound(parsed.subject, parsed.reply)
-                message = Message(parsed.subject, parsed.reply, parsed.header_size, parsed.body)
-                self._apply_rule_to_outbound(self._match_and_record_fault_rule(seen, message), frame)
+        sandbox = self._sandbox
+        if sandbox.rules or sandbox.watcher or self._lost_replies or self._passes_only_replies or not self.info:
+            for frame in split_frames(data):
+                self.pass_from_server(frame)
+        else:
+            self._record_events(self._parser.feed(data))
+            self._write_to_client(data)
 
-    def _apply_rule_to_outbound(self, rule: Rule | None, frame: bytes) -> None:
-        if rule is None:
-            self._deliver_to_client(frame)
-        elif rule.action is Action.DELAY:
-            self._sandbox.schedule_after_delay(rule.duration, partial(self._deliver_to_client, frame))
-        elif rule.action is Action.DUPLICATE:
-            self._deliver_to_client(frame * 2)
-        elif rule.action is Action.DISCONNECT:
-            self.close(_INJECTED)
+    def _record_delivery(self, frame: Frame) -> None:
+        self._record_events([frame.operation])
+        if self._sandbox.watcher is not None:
+            self._sandbox.watcher.record_sent(self, frame.data)
 
-    def _deliver_to_client(self, data: bytes) -> None:
-        if self.is_closed:
-            return
-        for event in self._parser.feed(data):
+    def _record_events(self, events: Sequence[object]) -> None:
+        for event in events:
             if isinstance(event, MsgReceived):
                 self._sandbox.reactions.record_sent_message(self, traffic.classify_outbound(event.subject, event.reply))
             elif isinstance(event, PingReceived):
                 self.pings += 1
-        self._write_to_client(data)
 
 
 def _stable_client_identity(connection: Connection) -> str:
     """Return what stays the same when a client reconnects."""
     return f"{connection.options.lang} {connection.options.name}"
-
-
-def _split_frames(data: bytes) -> list[bytes]:
-    """Split the core's output, which consists of complete protocol operations."""
-    frames, start = [], 0
-    while start < len(data):
-        end = data.index(encode.CRLF, start) + len(encode.CRLF)
-        if data.startswith((b"MSG ", b"HMSG "), start):
-            end += int(data[start:end].rpartition(b" ")[2]) + len(encode.CRLF)
-        frames.append(data[start:end])
-        start = end
-    return frames

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any, Final, TypeAlias, final
@@ -95,6 +95,15 @@ class Field:
             )  # A configuration holds passwords.
             raise ControlError(f"{self.name} must be {self.kind.expected}{given}")
         return parsed
+
+
+def parse_fields(operation: str, fields: Sequence[Field], request: Mapping[str, Any]) -> Json:
+    """Return the value of each field. Raise ``ControlError`` if one is invalid, or if the request has another."""
+    names = [each.name for each in fields]
+    for key in request:
+        if key not in names:
+            raise ControlError(str(unknown_name_error(f"{operation} field", key, names)))
+    return {each.name: each.parse_from_request(request) for each in fields}
 
 
 @final

@@ -20,7 +20,7 @@ from itertools import count
 from typing import Any, Final, final
 
 from refjs.control.clock import TestClock, new_clock
-from refjs.control.fields import ControlError, Json, unknown_name_error
+from refjs.control.fields import ControlError, Json, parse_fields, unknown_name_error
 from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE
 from refjs.control.sandbox import Sandbox
 from refjs.control.snapshot_file import Snapshot
@@ -230,12 +230,8 @@ class Hub:
         operation = OPERATIONS.get(name)
         if operation is None:
             raise unknown_name_error("operation", name, OPERATIONS)
-        names = [each.name for each in (*operation.fields, SERVER)]
-        for key in request:
-            if key not in names:
-                raise ControlError(str(unknown_name_error(f"{name} field", key, names)))
-        arguments = {each.name: each.parse_from_request(request) for each in operation.fields}
-        identity = SERVER.parse_from_request(request) or receiver
+        arguments = parse_fields(name, (*operation.fields, SERVER), request)
+        identity = arguments.pop(SERVER.name) or receiver
         if identity not in self.sandboxes:
             raise unknown_name_error("test server", identity, self.sandboxes)
         sandbox = self.sandboxes[identity]

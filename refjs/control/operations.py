@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
+from refjs.control.actions import FRAME_KINDS, ON_PROGRAM, Action
 from refjs.control.fields import (
     BYTES,
     CHANCE,
@@ -229,17 +230,7 @@ _SERVERS: Final = (
     ),
 )
 
-ACTIONS: Final = (
-    "drop",
-    "delay",
-    "duplicate",
-    "refuse",
-    "disconnect",
-    "lose_reply",
-    "crash_before_write",
-    "crash_after_write",
-)
-TRAFFIC: Final = ("publish", "ack", "pull", "api", "delivery", "reply")
+ACTIONS: Final = tuple(each.value for each in Action if each not in ON_PROGRAM)
 _FAULT_ID: Final = {"id": make_field_schema("integer", "the fault's ID, for heal")}
 _LASTING: Final = Field("duration", DURATION, "how long the fault lasts on the test clock (default: until heal)")
 _WHOSE: Final = Field("stream", TEXT, "the stream whose leader or follower is meant (default: the metadata group)")
@@ -258,7 +249,7 @@ _FAULTS: Final = (
                 required=True,
                 positional=True,
             ),
-            Field("on", make_enum_field_type(*TRAFFIC), "the kind of message to match", "publish"),
+            Field("on", make_enum_field_type(*FRAME_KINDS), "the kind of message or frame to match", "publish"),
             Field("subject", SUBJECT, "match this subject"),
             Field("stream", TEXT, "match the messages of this stream"),
             Field("consumer", TEXT, "match the messages of this consumer"),
@@ -267,9 +258,12 @@ _FAULTS: Final = (
             Field("every", make_integer_field_type(1), "apply only to every n-th match"),
             Field("chance", CHANCE, "apply to each match with this probability"),
             Field("seed", make_integer_field_type(0), "the seed for chance", 0),
+            Field("skip", make_integer_field_type(0), "let this many matches pass first"),
             Field("limit", make_integer_field_type(1), "stop after this many hits"),
-            Field("duration", DURATION, "the delay, or how long a crashed server stays down (default: 0)"),
+            Field("lasting", DURATION, "stop this long after the first hit"),
+            Field("duration", DURATION, "the length of a delay, a pause or a crash, or the time until a disconnect"),
             Field("error", make_integer_field_type(1), "the JetStream error code for refuse (default: no responders)"),
+            Field("text", TEXT, "the status for refuse, or the -ERR message before a disconnect"),
         ),
         _FAULT_ID,
     ),

@@ -6,21 +6,18 @@ The faults that affect whole servers have the same names as in the simulator's p
 
 from __future__ import annotations
 
-from typing import Final
+from functools import partial
 
 from refjs.control.fields import ControlError, Json, unknown_name_error
 from refjs.control.member import Member
-from refjs.control.rules import Action, Rule, api_error_by_code, check
-from refjs.control.sandbox import Outage, Sandbox, leader_of
+from refjs.control.rules import build_rule
+from refjs.control.sandbox import Outage, Sandbox, leader_of, pause_members
 from refjs.core.cluster.groups.logs import META
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.types.config import Placement
 from refjs.core.types.guarantee import Guarantee
-from refjs.core.types.rng import Rng
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import Nanos
-
-_RULES_MAX: Final = 1000
 
 
 def _begin_outage(sandbox: Sandbox, outage: Outage, duration: Nanos | None) -> Json:
@@ -72,10 +69,7 @@ def _require_cluster(sandbox: Sandbox, fault: str) -> None:
 
 def kill(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
     """Handle the operation ``kill``."""
-    members = _select_servers(sandbox, [target], stream)
-    for member in members:
-        member.kill()
-    return _begin_outage(sandbox, Outage("kill", members, sandbox.restart_member_unless_killed), duration)
+    return _begin_outage(sandbox, sandbox.kill_members(_select_servers(sandbox, [target], stream)), duration)
 
 
 def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, duration: Nanos | None) -> Json:
@@ -93,10 +87,7 @@ def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, d
 
 def pause(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
     """Handle the operation ``pause``."""
-    members = _select_servers(sandbox, [target], stream)
-    for member in members:
-        member.pauses += 1
-    return _begin_outage(sandbox, Outage("pause", members, lambda member: member.resume()), duration)
+    return _begin_outage(sandbox, pause_members(_select_servers(sandbox, [target], stream)), duration)
 
 
 def partition(sandbox: Sandbox, *, isolated: list[str], stream: str | None, duration: Nanos | None) -> Json:
@@ -175,70 +166,16 @@ def hand_over(sandbox: Sandbox, *, stream: str | None, to: str | None) -> Json:
 # -- adding rules, and listing and ending faults -----------------------------------------------------------------------
 
 
-def add_rule(  # noqa: PLR0913 - one argument per request field
-    sandbox: Sandbox,
-    *,
-    action: str,
-    nth: int | None,
-    every: int | None,
-    chance: float | None,
-    seed: int,
-    limit: int | None,
-    duration: Nanos | None,
-    error: int | None,
-    **conditions: str | None,
-) -> Json:
+def add_rule(sandbox: Sandbox, **fields: object) -> Json:
     """Handle the operation ``fault``."""
-    rule = Rule(
-        action=Action(action),
-        conditions={name: wanted for name, wanted in conditions.items() if wanted is not None},
-        nth=nth,
-        every=every,
-        chance=chance,
-        limit=limit,
-        duration=duration or 0,
-        error=None if error is None else api_error_by_code(error),
-        rng=Rng(seed),
-    )
-    check(rule, has_duration=duration is not None)
-    if len(sandbox.rules) >= _RULES_MAX:
-        raise ControlError(f"a test server has at most {_RULES_MAX} rules; remove some with heal", 429)
-    identity = next(sandbox.fault_ids)
-    sandbox.rules[identity] = rule
-    return {"id": identity, "text": [f"Fault {identity}: {rule}"]}
+    return sandbox.rules.add(build_rule(fields))
 
 
 def faults(sandbox: Sandbox) -> Json:
     """Handle the operation ``faults``."""
-    rows: list[Json] = [
-        {
-            "id": key,
-            "fault": str(rule),
-            "matches": rule.matches,
-            "hits": rule.hits,
-            "nearest_miss": rule.nearest_miss_reason,
-        }
-        for key, rule in sandbox.rules.items()
-    ]
-    text = [
-        f"Fault {row['id']}: {row['fault']}; "
-        + (f"hits: {row['hits']} of {row['matches']} matches" if row["matches"] else "never matched")
-        + (f"; nearest miss: {row['nearest_miss']}" if row["nearest_miss"] else "")
-        for row in rows
-    ]
-    for key, outage in sandbox.outages.items():
-        rows.append({"id": key, "fault": str(outage), "matches": 0, "hits": 1, "nearest_miss": ""})
-        text.append(f"Fault {key}: {outage}")
-    return {"faults": rows, "text": text or ["No fault is in force."]}
+    return sandbox.rules.list_faults(sandbox.outages)
 
 
 def heal(sandbox: Sandbox, *, id: int | None) -> Json:  # noqa: A002 - a request field
     """Handle the operation ``heal``."""
-    known = [*sandbox.rules, *sandbox.outages]
-    if id is not None and id not in known:
-        raise unknown_name_error("fault", str(id), map(str, known))
-    ended = known if id is None else [id]
-    for identity in ended:
-        sandbox.rules.pop(identity, None)
-        sandbox.end_outage(identity)
-    return {"text": [f"Ended {len(ended)} {'fault' if len(ended) == 1 else 'faults'}."]}
+    return sandbox.rules.heal(id, {each: partial(sandbox.end_outage, each) for each in sandbox.outages})

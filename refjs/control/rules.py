@@ -1,121 +1,110 @@
-"""Fault rules, which select messages between a test server and its clients. ``Conversation`` applies their actions."""
+"""Fault rules, which select frames between a client and its server. A ``Link`` applies their actions."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
-from enum import StrEnum, unique
-from typing import Final, final
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from itertools import count
+from typing import Any, Final, final
 
-from refjs.control.fields import ControlError
+from refjs.control.actions import CLIENT_MESSAGES, CRASHES, EFFECTS, FRAME_KINDS, SERVER_FRAMES, Action
+from refjs.control.fields import ControlError, Field, Json, parse_fields, unknown_name_error
+from refjs.control.frames import Frame
+from refjs.control.operations import OPERATIONS
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.subject.grammar import matches
 from refjs.core.types.rng import Rng
 from refjs.core.types.time_text import format_duration
-from refjs.core.types.units import Nanos
-from refjs.core.wire import headers
+from refjs.core.types.units import SECOND, Nanos
 
+_RULES_MAX: Final = 1000
 _CHANCE_SCALE: Final = 1 << 32
-_NO_RESPONDERS: Final = headers.build(b"503", [])
-
-
-@unique
-class Action(StrEnum):
-    """What happens to a message that a rule selects."""
-
-    DROP = "drop"
-    DELAY = "delay"
-    DUPLICATE = "duplicate"
-    REFUSE = "refuse"
-    DISCONNECT = "disconnect"
-    LOSE_REPLY = "lose_reply"
-    CRASH_BEFORE_WRITE = "crash_before_write"
-    CRASH_AFTER_WRITE = "crash_after_write"
-
-
-_FOR_DELIVERIES: Final = (Action.DROP, Action.DELAY, Action.DUPLICATE, Action.DISCONNECT)
-_WITH_DURATION: Final = (Action.DELAY, Action.CRASH_BEFORE_WRITE, Action.CRASH_AFTER_WRITE)
+_FOR_CLIENT_MESSAGES: Final = (Action.COPY_FIRST, Action.REFUSE, Action.LOSE_REPLY, *CRASHES)
+_NEED_DURATION: Final = (Action.DELAY, Action.PAUSE, Action.PAUSE_LEADER)
+_WITH_DURATION: Final = (*_NEED_DURATION, Action.DISCONNECT, Action.LAME_DUCK, *CRASHES)
+_WITH_API_ERRORS: Final = CLIENT_MESSAGES.keys() - {"ack", "pull", "flow_reply"}
 
 
 @final
-@dataclass(kw_only=True)
+@dataclass(frozen=True)
 class Rule:
-    """One rule. ``conditions`` holds the wanted values of ``on``, ``subject``, ``stream``, ``consumer``, ``client``."""
+    """The description of a fault. The operation ``fault`` explains the fields, and an empty one is not set."""
 
     action: Action
-    conditions: dict[str, str] = field(default_factory=dict)
-    nth: int | None = None
-    every: int | None = None
-    chance: float | None = None
-    limit: int | None = None
+    on: str = "publish"
+    subject: str = ""
+    stream: str = ""
+    consumer: str = ""
+    client: str = ""
+    nth: int = 0
+    every: int = 0
+    chance: float = 0
+    seed: int = 0
+    skip: int = 0
+    limit: int = 0
+    lasting: Nanos = 0
     duration: Nanos = 0
-    error: ApiError | None = None
-    rng: Rng = field(default_factory=lambda: Rng(0))
-    matches: int = 0
-    hits: int = 0
-    _nearest: tuple[tuple[int, int], str] | None = field(default=None, init=False)
+    error: int = 0
+    text: str = ""
 
     def __str__(self) -> str:
-        settings = {"nth": self.nth, "every": self.every, "chance": self.chance, "limit": self.limit}
-        more = {"duration": self.duration and format_duration(self.duration), "error": self.error and self.error.code}
-        words = [f"{name}={value}" for name, value in (self.conditions | settings | more).items() if value]
-        return " ".join([self.action, *words])
+        return " ".join(f"{name}={value}" for name, value in self.as_fields().items()).removeprefix("action=")
 
-    @property
-    def nearest_miss_reason(self) -> str:
-        """Why the most similar message did not match, or an empty string if any message has matched."""
-        if self.matches:
-            return ""
-        return "no message has passed since the rule was added" if self._nearest is None else self._nearest[1]
+    def as_fields(self) -> Json:
+        """Return the fields from which ``parse_rule`` builds this rule."""
+        durations = {"lasting": self.lasting, "duration": self.duration}
+        texts = {name: format_duration(value) for name, value in durations.items() if value}
+        return {name: value for name, value in asdict(self).items() if value} | texts | {"action": self.action.value}
 
-    def match_and_count(self, facts: dict[str, str]) -> bool:
-        """Return whether a message meets the conditions. Count the match, or remember the nearest miss."""
-        missed = [name for name, wanted in self.conditions.items() if not _field_matches(name, wanted, facts[name])]
-        if not missed:
-            self.matches += 1
-        elif not self.matches:
-            shared = sum(_common_prefix_length(self.conditions[name], facts[name]) for name in missed)
-            distance = (2 * len(missed) + ("on" in missed), -shared)
-            if self._nearest is None or distance < self._nearest[0]:
-                reasons = [
-                    f"its {'kind' if name == 'on' else name} is {facts[name] or 'none'}, not {self.conditions[name]}"
-                    for name in missed
-                ]
-                self._nearest = distance, f"the {facts['on']} message on {facts['subject']}: {' and '.join(reasons)}"
-        return not missed
-
-    def applies_to_latest_match(self) -> bool:
-        """Return whether the rule applies to its latest match."""
-        if self.nth not in (None, self.matches) or self.matches % (self.every or 1) or self.hits == self.limit:
-            return False
-        return self.chance is None or self.rng.below(_CHANCE_SCALE) < self.chance * _CHANCE_SCALE
-
-    def build_refusal_reply(self) -> tuple[int, bytes]:
-        """Return the header size and the body of the reply to a refused message."""
-        if self.error is None:
-            return len(_NO_RESPONDERS), _NO_RESPONDERS
-        return 0, f'{{"error":{self.error.to_json()}}}'.encode()
+    def describe_effect(self) -> str:
+        """Return a clause such as ``the publish is refused (error 10023)``."""
+        details = [self.text, self.error and f"error {self.error}", self.duration and f"{self.duration / SECOND:g} s"]
+        shown = ", ".join(str(each) for each in details if each) or "no responders" * (self.action is Action.REFUSE)
+        return EFFECTS[self.action].format(frame=FRAME_KINDS[self.on]) + (f" ({shown})" if shown else "")
 
 
-def _field_matches(name: str, wanted: str, actual: str) -> bool:
-    return matches(wanted.encode(), actual.encode()) if name == "subject" else wanted == actual
+def parse_rule(request: Mapping[str, Any], fields: Sequence[Field] = OPERATIONS["fault"].fields) -> Rule:
+    """Return the rule in a request, a plan or a table. Raise ``ControlError`` if it is invalid or could never apply."""
+    return build_rule(parse_fields("fault", fields, request))
 
 
-def _common_prefix_length(one: str, other: str) -> int:
-    pairs = zip(one.lower(), other.lower(), strict=False)
-    return next((index for index, (a, b) in enumerate(pairs) if a != b), min(len(one), len(other)))
+def build_rule(values: Mapping[str, Any]) -> Rule:
+    """Do the same as ``parse_rule`` with fields that have been parsed."""
+    rule = Rule(Action(values["action"]), **{name: each for name, each in values.items() if each and name != "action"})
+    _check_frame_kind(rule)
+    _check_settings(rule)
+    return rule
 
 
-def match_rules(rules: dict[int, Rule], facts: dict[str, str]) -> int | None:
-    """Count a message in every rule that it matches, and return the ID of the oldest rule that applies to it."""
-    due = [
-        identity for identity, rule in rules.items() if rule.match_and_count(facts) and rule.applies_to_latest_match()
-    ]
-    if not due:
-        return None
-    rules[due[0]].hits += 1
-    return due[0]
+def _check_frame_kind(rule: Rule) -> None:
+    action, on = rule.action, rule.on
+    if action in _FOR_CLIENT_MESSAGES and on not in CLIENT_MESSAGES:
+        raise ControlError(f'{action} applies to messages from clients; set "on" to publish, ack, pull or api')
+    if action in (Action.SPLIT, Action.CUT) and on not in SERVER_FRAMES:
+        raise ControlError(f'{action} applies to frames from the server; set "on" to delivery, reply or incoming')
+    if on in ("publish", "publish_request") and rule.consumer:
+        raise ControlError('a publish has no consumer; set "on" to ack, pull, api or delivery')
+    if on == "reply" and (rule.stream or rule.consumer):
+        raise ControlError("a reply has no stream or consumer; select it by client, or use lose_reply on the request")
+
+
+def _check_settings(rule: Rule) -> None:
+    action = rule.action
+    if action in _NEED_DURATION and not rule.duration:
+        raise ControlError(f'{action} needs a duration, such as "2s"')
+    if rule.duration and action not in _WITH_DURATION:
+        raise ControlError(f"{action} takes no duration; use limit, lasting or heal to end the rule")
+    if rule.error:
+        api_error_by_code(rule.error)
+        if action is not Action.REFUSE or rule.on not in _WITH_API_ERRORS:
+            raise ControlError("an error code is possible only with the action refuse, on a publish or an API request")
+    pattern = {Action.REFUSE: "[0-9]{3}( [ -~]+)?", Action.DISCONNECT: "[ -~]+"}.get(action, "")
+    if rule.text and not re.fullmatch(pattern, rule.text):
+        raise ControlError('text must be a status for refuse, such as "409 Server Shutdown", or a line for disconnect')
+    if rule.nth and (rule.every or rule.skip):
+        raise ControlError(f"nth and {'every' if rule.every else 'skip'} exclude each other; use one of them")
 
 
 def api_error_by_code(number: int) -> ApiError:
@@ -126,20 +115,116 @@ def api_error_by_code(number: int) -> ApiError:
     raise ControlError(f"{number} is not a JetStream error code; use one such as 10008 (temporarily unavailable)")
 
 
-def check(rule: Rule, *, has_duration: bool) -> None:
-    """Raise ``ControlError`` if a rule contradicts itself or could never apply."""
-    action, on = rule.action, rule.conditions["on"]
-    if on in ("delivery", "reply") and action not in _FOR_DELIVERIES:
-        raise ControlError(f"{action} applies to messages from clients; a {on} takes {', '.join(_FOR_DELIVERIES)}")
-    if on == "publish" and "consumer" in rule.conditions:
-        raise ControlError('a publish has no consumer; set "on" to ack, pull, api or delivery')
-    if on == "reply" and ("stream" in rule.conditions or "consumer" in rule.conditions):
-        raise ControlError("a reply has no stream or consumer; select it by client, or use lose_reply on the request")
-    if action is Action.DELAY and not rule.duration:
-        raise ControlError('delay needs a duration, such as "2s"')
-    if has_duration and action not in _WITH_DURATION:
-        raise ControlError(f"{action} takes no duration; use limit or heal to end the rule")
-    if rule.error is not None and (action is not Action.REFUSE or on not in ("publish", "api")):
-        raise ControlError("an error code is possible only with the action refuse, on a publish or an API request")
-    if rule.nth is not None and rule.every is not None:
-        raise ControlError("nth and every exclude each other; use one of them")
+@final
+class ActiveRule:
+    """A rule that is in force, and what it has seen."""
+
+    def __init__(self, rule: Rule) -> None:
+        self.rule = rule
+        self.matches = 0
+        self.hits = 0
+        self._first_hit: Nanos = 0
+        self._rng = Rng(rule.seed)
+        self._nearest: tuple[tuple[int, int], str] | None = None
+        wanted = {"subject": rule.subject, "stream": rule.stream, "consumer": rule.consumer, "client": rule.client}
+        self._conditions = {"kind": rule.on} | {name: value for name, value in wanted.items() if value}
+
+    @property
+    def nearest_miss_reason(self) -> str:
+        """Why the most similar message did not match, or an empty string if any frame has matched."""
+        if self.matches:
+            return ""
+        return "no message has passed since the rule was added" if self._nearest is None else self._nearest[1]
+
+    def match_and_count(self, frame: Frame, client: str) -> bool:
+        """Return whether a frame meets the conditions. Count the match, or remember the nearest miss."""
+        seen, conditions = frame.seen, self._conditions
+        kind = self.rule.on if self.rule.on in frame.kinds else next(iter(frame.kinds), "")
+        facts = {"kind": kind, "subject": seen.subject.decode(errors="replace"), "client": client}
+        facts |= {"stream": seen.stream, "consumer": seen.consumer}
+        missed = [name for name, wanted in conditions.items() if not _field_matches(name, wanted, facts[name])]
+        if not missed:
+            self.matches += 1
+        elif not self.matches and frame.message is not None:
+            shared = sum(_common_prefix_length(conditions[name], facts[name]) for name in missed)
+            distance = (2 * len(missed) + ("kind" in missed), -shared)
+            if self._nearest is None or distance < self._nearest[0]:
+                reasons = [f"its {name} is {facts[name] or 'none'}, not {conditions[name]}" for name in missed]
+                self._nearest = distance, f"the {seen.kind} message on {facts['subject']}: {' and '.join(reasons)}"
+        return not missed
+
+    def applies_to_latest_match(self, now: Nanos) -> bool:
+        """Return whether the rule applies to its latest match."""
+        rule, number = self.rule, self.matches - self.rule.skip
+        if number < 1 or rule.nth not in (0, number) or number % (rule.every or 1) or 0 < rule.limit <= self.hits:
+            return False
+        if self.hits and 0 < rule.lasting <= now - self._first_hit:
+            return False
+        return not rule.chance or self._rng.below(_CHANCE_SCALE) < rule.chance * _CHANCE_SCALE
+
+    def count_hit(self, now: Nanos) -> None:
+        """Record that the rule has been applied."""
+        self._first_hit = self._first_hit if self.hits else now
+        self.hits += 1
+
+
+def _field_matches(name: str, wanted: str, actual: str) -> bool:
+    return matches(wanted.encode(), actual.encode()) if name == "subject" and actual else wanted == actual
+
+
+def _common_prefix_length(one: str, other: str) -> int:
+    pairs = zip(one.lower(), other.lower(), strict=False)
+    return next((index for index, (a, b) in enumerate(pairs) if a != b), min(len(one), len(other)))
+
+
+@final
+class Rules(dict[int, ActiveRule]):
+    """The rules of a test server or a proxy, by ID. The outages of a test server take their IDs from ``ids`` too."""
+
+    def __init__(self) -> None:
+        self.ids = count(1)
+
+    def add(self, rule: Rule) -> Json:
+        """Put a rule in force, and return the reply to ``fault``."""
+        if len(self) >= _RULES_MAX:
+            raise ControlError(f"at most {_RULES_MAX} rules can be in force; remove some with heal", 429)
+        identity = next(self.ids)
+        self[identity] = ActiveRule(rule)
+        return {"id": identity, "text": [f"Fault {identity}: {rule}"]}
+
+    def match(self, frame: Frame, client: str, now: Nanos) -> int | None:
+        """Count a frame in every rule that it matches, and return the ID of the oldest rule that applies to it."""
+        due = [
+            key
+            for key, each in self.items()
+            if each.match_and_count(frame, client) and each.applies_to_latest_match(now)
+        ]
+        if not due:
+            return None
+        self[due[0]].count_hit(now)
+        return due[0]
+
+    def list_faults(self, outages: Mapping[int, object]) -> Json:
+        """Return the reply to ``faults``."""
+        rows: list[Json] = []
+        text: list[str] = []
+        for key, each in self.items():
+            rule, miss = str(each.rule), each.nearest_miss_reason
+            rows.append({"id": key, "fault": rule, "matches": each.matches, "hits": each.hits, "nearest_miss": miss})
+            seen = f"never matched; nearest miss: {miss}" if miss else f"hits: {each.hits} of {each.matches} matches"
+            text.append(f"Fault {key}: {rule}; {seen}")
+        for key, outage in outages.items():
+            rows.append({"id": key, "fault": str(outage), "matches": 0, "hits": 1, "nearest_miss": ""})
+            text.append(f"Fault {key}: {outage}")
+        return {"faults": rows, "text": text or ["No fault is in force."]}
+
+    def heal(self, identity: int | None, outages: Mapping[int, Callable[[], None]]) -> Json:
+        """End one fault or all, and return the reply to ``heal``. ``outages`` has the function that ends each."""
+        known = [*self, *outages]
+        if identity is not None and identity not in known:
+            raise unknown_name_error("fault", str(identity), map(str, known))
+        ended = known if identity is None else [identity]
+        for each in ended:
+            if self.pop(each, None) is None:
+                outages[each]()
+        return {"text": [f"Ended {len(ended)} {'fault' if len(ended) == 1 else 'faults'}."]}

@@ -17,6 +17,7 @@ from itertools import count
 from typing import Final, final
 
 from refjs.control import core_state
+from refjs.control.actions import CRASHES, Action
 from refjs.control.api import Api
 from refjs.control.clock import TestClock
 from refjs.control.conversation import Conversation, Watcher
@@ -25,7 +26,7 @@ from refjs.control.disk import VolatileDisk
 from refjs.control.fields import ControlError
 from refjs.control.member import Member
 from refjs.control.reactions import Reactions
-from refjs.control.rules import Rule
+from refjs.control.rules import Rule, Rules
 from refjs.control.snapshot_file import Snapshot
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.routes import codec
@@ -33,7 +34,7 @@ from refjs.core.cluster.routes.events import PeerFound, PeerLost, PeerReceived, 
 from refjs.core.cluster.weakening import list_stream_hosts
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.types.config import StorageKind
+from refjs.core.types.config import Placement, StorageKind
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
@@ -68,6 +69,13 @@ class Outage:
         return self.members if self.kind == "partition" else []
 
 
+def pause_members(members: list[Member]) -> Outage:
+    """Suspend servers, and return the outage for ``begin_outage``."""
+    for member in members:
+        member.pauses += 1
+    return Outage("pause", members, Member.resume)
+
+
 def leader_of(members: list[Member], group: str) -> Member | None:
     """Return the leader of a group. A deposed leader may not know its state yet, so the highest term wins."""
     if len(members) == 1 and members[0].node is None:
@@ -96,9 +104,8 @@ class Sandbox:
         self.used_at = time.monotonic()
         self.expiry: asyncio.TimerHandle | None = None
         self.members = [Member(self, name) for name in names]
-        self.rules: dict[int, Rule] = {}
+        self.rules = Rules()
         self.outages: dict[int, Outage] = {}
-        self.fault_ids = count(1)
         self.reactions = Reactions(self)
         self.recorder = Recorder(lambda: self.now)
         self.lock = asyncio.Lock()
@@ -278,7 +285,7 @@ class Sandbox:
 
     def begin_outage(self, outage: Outage, duration: Nanos | None) -> int:
         """Register a fault that has begun, schedule its end if it has a duration, and return its ID."""
-        identity = next(self.fault_ids)
+        identity = next(self.rules.ids)
         self.outages[identity] = outage
         self.enable_cluster_recovery_timers()
         if duration is not None:
@@ -304,12 +311,29 @@ class Sandbox:
         if not self.has_fault(member, "kill", "power_failure"):
             member.restart()
 
-    def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
-        """Kill the leader of ``stream`` for ``duration``. If there is none, kill the server named ``otherwise``."""
+    def kill_members(self, members: list[Member]) -> Outage:
+        """Kill servers, and return the outage for ``begin_outage``."""
+        for member in members:
+            member.kill()
+        return Outage("kill", members, self.restart_member_unless_killed)
+
+    def disturb_server(self, rule: Rule, stream: str, own: str) -> None:
+        """Apply a rule to the leader of ``stream``. ``own`` names the client's server, which stands in for none."""
+        if rule.action is Action.CRASH_AFTER_WRITE:
+            self.deliver_peer_messages()  # In a cluster, the write is complete after its replication.
         group, members = self.raft_groups_by_stream().get(stream, ("", []))
-        victim = leader_of(members, group) or next(each for each in self.members if each.name == otherwise)
-        victim.kill()
-        self.begin_outage(Outage("kill", [victim], self.restart_member_unless_killed), duration)
+        leader = None if rule.action is Action.PAUSE else leader_of(members, group)
+        victim = leader or next(each for each in self.members if each.name == own)
+        if rule.action is not Action.HAND_OVER:
+            outage = self.kill_members([victim]) if rule.action in CRASHES else pause_members([victim])
+            self.begin_outage(outage, rule.duration)
+        elif leader is not None and len(members) > 1:
+            self.schedule_after_delay(0, partial(self._hand_over, leader, group))
+
+    def _hand_over(self, leader: Member, group: str) -> None:
+        if leader.is_running and leader.is_group_leader(group):
+            leader.broker.engine.cluster_view.hand_over(group, Placement())
+            leader.turn(DeadlineReached())
 
     # -- starting and stopping members ----------------------------------------------------------------------------
 

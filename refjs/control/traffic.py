@@ -13,7 +13,7 @@ _VERBS_WITH_OBJECT: Final = frozenset((b"MSG", b"LEADER", b"PEER", b"DURABLE"))
 
 
 class Traffic(NamedTuple):
-    """One message. ``kind`` is one of ``operations.TRAFFIC``, and unknown or inapplicable fields are empty."""
+    """One message. ``kind`` is publish, ack, pull, api, delivery or reply. An unknown field is empty."""
 
     kind: str
     subject: Subject

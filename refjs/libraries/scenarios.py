@@ -13,36 +13,21 @@ import msgspec
 
 from refjs.conform.command import UsageError
 from refjs.conform.levels import Level
+from refjs.control.actions import Action
+from refjs.control.rules import Rule, parse_rule
 from refjs.core.types.rng import Rng
+from refjs.core.types.units import SECOND
+from refjs.support.durations import nanoseconds
 
 Asset: TypeAlias = Literal["stream", "pull", "pinned", "push", "bucket", "history", "objects"]
-FrameKind: TypeAlias = Literal[
-    "connect", "subscribe", "request", "api", "create", "publish", "pull", "ack", "flow_reply",
-    "incoming", "info", "message", "reply", "created", "delivery", "last_delivery", "status", "flow_request",
-]  # fmt: skip
-"""The first line has the frames from the client. A frame can be of several kinds."""
 
 HEALTHY: Final = "none"
 """The name of the fault that does nothing."""
-_RESTART_SECONDS: Final = 2
-_LOSING_ACTIONS: Final = ("drop", "delay", "repeat", "cut", "strand", "disconnect")
-_DESCRIPTIONS: Final = {
-    "drop": "the frame above is lost",
-    "delay": "the frame above arrives {seconds:g} s later",
-    "repeat": "the frame above arrives twice",
-    "split": "the frame above arrives in pieces",
-    "cut": "the connection closes within the frame above",
-    "strand": "this delivery and the next ones do not arrive, and the connection closes after {seconds:g} s",
-    "status": "the request above is refused with the status {text}",
-    "refuse": "the request above is refused with error {code}",
-    "disconnect": "the connection closes",
-    "silence": "the connection stays open, but carries nothing any more",
-    "pause": "nothing passes for {seconds:g} s",
-    "lame_duck": "the server announces lame duck mode, and closes the connection after 1 s",
-    "error": "the server sends -ERR '{text}', and closes the connection",
-    "restart": "the server is killed, and starts again after 2 s",
-    "step_down": "the leaders step down",
-    "step_down_consumers": "the consumers' leaders step down",
+_LOSING_ACTIONS: Final = (Action.DROP, Action.DELAY, Action.DUPLICATE, Action.CUT, Action.DISCONNECT)
+_OPERATOR_STEPS: Final = {
+    "kill": "the server is killed, and starts again after {seconds:g} s",
+    "hand_over": "the leaders hand over",
+    "hand_over_consumers": "the consumers' leaders hand over",
     "delete_consumers": "all consumers are deleted",
     "unpin": "the client is unpinned",
     "wait": "{seconds:g} s pass",
@@ -55,25 +40,30 @@ class SuiteError(UsageError):
 
 
 @final
-class Effect(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One part of a fault. ``faults.toml`` explains the fields."""
+class FaultStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What the suite does at once. ``action`` is that of a rule for whole connections, or one of an operator."""
 
-    do: Literal[
-        "drop", "delay", "repeat", "split", "cut", "strand", "status", "refuse",
-        "disconnect", "silence", "pause", "lame_duck", "error",
-        "restart", "step_down", "step_down_consumers", "delete_consumers", "update_consumer", "unpin", "wait",
-    ]  # fmt: skip
-    on: FrameKind | None = None
-    skip: int = 0
-    times: int = 1
-    seconds: float = 0
+    action: str
+    duration: str = "0"
     text: str = ""
-    code: int = 0
     config: dict[str, int] = {}
 
-    def describe(self) -> str:
-        """Return the effect's line in a transcript."""
-        return _DESCRIPTIONS[self.do].format(**msgspec.structs.asdict(self))
+    @property
+    def seconds(self) -> float:
+        """How long the step lasts."""
+        return nanoseconds(self.duration) / SECOND
+
+    def as_rule(self) -> Rule | None:
+        """Return the rule for the client's connections, or None for the step of an operator."""
+        if self.action in _OPERATOR_STEPS:
+            return None
+        return Rule(Action(self.action), duration=nanoseconds(self.duration), text=self.text)
+
+    def describe_effect(self) -> str:
+        """Return the step's line in a transcript."""
+        if rule := self.as_rule():
+            return rule.describe_effect()
+        return _OPERATOR_STEPS[self.action].format(seconds=self.seconds, config=self.config)
 
 
 @final
@@ -81,7 +71,8 @@ class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An entry of ``faults.toml``."""
 
     arises: str
-    effects: tuple[Effect, ...]
+    rules: tuple[Rule, ...] = ()
+    steps: tuple[FaultStep, ...] = ()
     permanent: bool = False
     servers: int = 1
     hidden: bool = False
@@ -91,7 +82,8 @@ class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def seconds(self) -> float:
         """How long the fault lasts."""
-        return sum(_RESTART_SECONDS if each.do == "restart" else each.seconds for each in self.effects)
+        of_rules = sum(each.duration + each.lasting for each in self.rules) / SECOND
+        return of_rules + sum(each.seconds for each in self.steps)
 
 
 @final
@@ -130,7 +122,10 @@ class Workload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @cache
 def read_faults() -> dict[str, Fault]:
     """Return the faults by name."""
-    return msgspec.convert(_load_toml_resource("faults.toml"), dict[str, Fault])
+    entries = _load_toml_resource("faults.toml")
+    for entry in entries.values():
+        entry["rules"] = [parse_rule(each) for each in entry.get("rules", ())]
+    return msgspec.convert(entries, dict[str, Fault])
 
 
 @cache
@@ -178,9 +173,19 @@ class Scenario(NamedTuple):
         return " ".join([f"{title[0].upper()}{title[1:]}.", *(each.arises for each in self.faults)])
 
     @property
-    def effects(self) -> list[Effect]:
-        """The effects of all faults."""
-        return [effect for fault in self.faults for effect in fault.effects]
+    def rules(self) -> list[Rule]:
+        """The rules of all faults."""
+        return [rule for fault in self.faults for rule in fault.rules]
+
+    @property
+    def steps(self) -> list[FaultStep]:
+        """The steps of all faults."""
+        return [step for fault in self.faults for step in fault.steps]
+
+    @property
+    def effects(self) -> list[Rule | FaultStep]:
+        """Everything that the faults do."""
+        return [*self.rules, *self.steps]
 
     @property
     def healthy(self) -> Scenario:
@@ -197,11 +202,11 @@ class Scenario(NamedTuple):
         workload = self.workload
         if any(each.assets and workload.asset not in each.assets for each in self.faults):
             return "the fault concerns a consumer or a bucket that the workload does not have"
-        for each in self.effects:
-            is_delivery = each.on == "message" or "delivery" in (each.on or "")
-            if workload.receives_core_messages and is_delivery and each.do in _LOSING_ACTIONS:
+        for each in self.rules:
+            is_delivery = each.on == "message" or "delivery" in each.on
+            if workload.receives_core_messages and is_delivery and each.action in _LOSING_ACTIONS:
                 return "core NATS promises no delivery under this fault"
-            if workload.level is Level.CORE and each.do == "refuse":
+            if workload.level is Level.CORE and each.error:
                 return "core NATS does not interpret JetStream's errors"
         return ""
 
@@ -230,7 +235,7 @@ def select_scenarios(patterns: Sequence[str]) -> list[Scenario]:
 def random_multi_fault_scenarios(scenarios: Sequence[Scenario], seed: int, count: int) -> Iterator[Scenario]:
     """Yield random scenarios, each with two or three of the temporary faults that ``scenarios`` give its workload."""
     rng = Rng(seed % (1 << 64))
-    usable = [each for each in scenarios if each.faults[0].effects and not each.faults[0].permanent]
+    usable = [each for each in scenarios if each.effects and not each.faults[0].permanent]
     if not usable:
         raise SuiteError("--random needs scenarios with temporary faults; select more scenarios.")
     for _ in range(count):

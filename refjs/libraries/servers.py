@@ -47,8 +47,8 @@ _ATTEMPTS: Final = 60
 class Server:
     """A running server or cluster. The suite reaches its first server directly, and the library through the proxy."""
 
-    def __init__(self, url: str, size: int, asset: Asset, restart: Callable[[], Awaitable[None]]) -> None:
-        self.port = urlsplit(url).port
+    def __init__(self, url: str, size: int, asset: Asset, restart: Callable[[float], Awaitable[None]]) -> None:
+        self.port = urlsplit(url).port or 0
         self.restart = restart
         self._asset = asset
         self._config = _STREAMS.get(asset, {"name": "ORDERS", "subjects": [SUBJECT]}) | {"num_replicas": size}
@@ -78,14 +78,14 @@ class Server:
         """Take the priority group from its pinned client."""
         await self.call_api(f"CONSUMER.UNPIN.{{}}.{CONSUMER}", {"group": "A"})
 
-    async def step_down_consumers(self) -> None:
+    async def hand_over_consumers(self) -> None:
         """Make the leaders of the consumers step down."""
         for each in await self.list_consumers():
             await self.call_api(f"CONSUMER.LEADER.STEPDOWN.{{}}.{each['name']}")
 
-    async def step_down(self) -> None:
+    async def hand_over(self) -> None:
         """Make the leaders of the consumers and of the stream step down."""
-        await self.step_down_consumers()
+        await self.hand_over_consumers()
         await self.call_api("STREAM.LEADER.STEPDOWN.{}")
 
     async def publish_test_values(self, values: Sequence[str], size: int) -> None:
@@ -129,9 +129,9 @@ async def start_test_server(hub: AsyncControl, size: int, asset: Asset) -> Async
     """Start a test server that gives none of the guarantees that only refjs has."""
     async with await hub.create(size=size, seed=1, profile="nats-2.15") as control:
 
-        async def restart() -> None:
-            await control.kill("n1", duration="2s")
-            await asyncio.sleep(2)
+        async def restart(seconds: float) -> None:
+            await control.kill("n1", duration=f"{seconds}s")
+            await asyncio.sleep(seconds)
 
         yield Server(control.url, size, asset, restart)
 
@@ -140,9 +140,9 @@ async def start_test_server(hub: AsyncControl, size: int, asset: Asset) -> Async
 async def start_server_processes(command: str, size: int, asset: Asset) -> AsyncIterator[Server]:
     """Start servers with the command of ``--start``."""
 
-    async def restart() -> None:
+    async def restart(seconds: float) -> None:
         await asyncio.to_thread(first.stop, kill=True)
-        await asyncio.sleep(2)
+        await asyncio.sleep(seconds)
         await asyncio.to_thread(first.start)
 
     names = [f"n{number}" for number in range(1, size + 1)]

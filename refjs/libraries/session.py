@@ -10,17 +10,18 @@ from contextlib import suppress
 from itertools import count
 from typing import Final, NamedTuple, final
 
+from refjs.control.actions import Action
 from refjs.diagnosis.phrases import printable
 from refjs.libraries import judge
 from refjs.libraries.driver import Driver, Event
-from refjs.libraries.proxy import Proxy, Rule
 from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
-from refjs.libraries.scenarios import Effect, FrameKind, Scenario, Step
+from refjs.libraries.scenarios import FaultStep, Scenario, Step
 from refjs.libraries.servers import BUCKET, CONSUMER, SUBJECT, Server
+from refjs.libraries.watcher import WatchingProxy
 
 _WITHOUT_DEADLINE: Final = ("kv_keys", "kv_history", "object_put", "object_get", "drain", "drain_consumer", "flush")
 """The operations for which some libraries have no timeout. They may take as long as a recovery."""
-_CLOSING_ACTIONS: Final = ("disconnect", "silence", "lame_duck", "error", "restart")
+_CLOSING_ACTIONS: Final = (Action.DISCONNECT, Action.SILENCE, Action.LAME_DUCK, "kill")
 _HEARTBEATS_ALLOWED: Final = 3
 """Libraries act after two missed heartbeats, and some look only once per interval."""
 _HEALTHY_ATTEMPTS: Final = 3
@@ -46,15 +47,15 @@ class Control(NamedTuple):
     """What the healthy run of a workload showed."""
 
     seconds: float
-    frames: Counter[FrameKind]
-    frames_after_fault: Counter[FrameKind]
+    frames: Counter[str]
+    frames_after_fault: Counter[str]
 
     def offers_frames(self, scenario: Scenario) -> bool:
         """Return whether the workload causes the frames that one of the scenario's faults waits for."""
         return any(
-            all(self.frames[each.on] for each in effects if each.on)
-            and all(self.frames_after_fault[each.on] > each.skip for each in effects[-1:] if each.on)
-            for effects in (fault.effects for fault in scenario.faults)
+            all(self.frames[each.on] for each in fault.rules)
+            and (fault.steps or all(self.frames_after_fault[each.on] > each.skip for each in fault.rules[-1:]))
+            for fault in scenario.faults
         )
 
 
@@ -76,7 +77,7 @@ class Session:
         self._limits = limits
         self._errors: list[Exception] = []
         self._changed = asyncio.Event()
-        self._proxy = Proxy(server, transcript, self._errors.append)
+        self._proxy = WatchingProxy(server, transcript, self._errors.append)
         self._app = judge.Application(self._proxy.delivered, is_exact=scenario.workload.exact)
         self._results = deque[Event]()
         self._values = (f"m{number}" for number in count(1))
@@ -88,7 +89,7 @@ class Session:
         self._faults_begun = 0
         self._has_fault_struck = False
         self._began = 0.0
-        self._frames_before_fault = Counter[FrameKind]()
+        self._frames_before_fault = Counter[str]()
 
     @property
     def reported(self) -> set[str]:
@@ -118,7 +119,7 @@ class Session:
         if not self._scenario.effects:
             frames = self._proxy.frame_counts
             self.control = Control(self.recovery.seconds, frames, frames - self._frames_before_fault)
-        elif not self._has_fault_struck and not any(each.hits for each in self._proxy.rules):
+        elif not self._has_fault_struck and not self._proxy.count_hits():
             raise SkippedError(NO_FRAME)
         elif self.recovery.seconds > self.recovery.allowed:
             raise FailedError(Harm.SLOW, f"The library recovered after {self.recovery.describe()}.")
@@ -133,7 +134,7 @@ class Session:
         proxy, faults = self._proxy, self._scenario.faults
         seconds = self._faults_begun * sum(self._limits.margin + each.seconds for each in faults)
         if any(each.hidden for each in faults):
-            losses = max(self._faults_begun, sum(each.hits for each in proxy.rules))
+            losses = max(self._faults_begun, proxy.count_hits())
             seconds += losses * (_HEARTBEATS_ALLOWED * proxy.heartbeat_seconds or proxy.expiry_seconds)
         return seconds
 
@@ -214,7 +215,9 @@ class Session:
             case "applied":  # The first attempt may have had its effect, so that no later one can succeed.
                 return is_done or (self._app.has_fault and await judge.is_applied(self._server, step.op))
             case "conflict":  # After any other fault, the error may well be that of the fault.
-                is_refusal = all(each.code == _CONFLICT_IN_FLIGHT for each in self._scenario.effects)
+                is_refusal = not self._scenario.steps and {each.error for each in self._scenario.rules} <= {
+                    _CONFLICT_IN_FLIGHT
+                }
                 return is_done or is_refusal or self._conflict_kind in (None, "", result.kind)
             case _:
                 return is_done
@@ -255,7 +258,7 @@ class Session:
         """Check that a fetch has left no request behind, which would take messages while nobody reads them."""
         proxy = self._proxy
         # A request that a fault has held back expires later than the library can know.
-        if any(each.do == "pause" for each in self._scenario.effects):
+        if any(each.action == Action.PAUSE for each in self._scenario.effects):
             return
         if not await self._wait_until(lambda: proxy.measure_open_pulls() <= 0, _PULL_OVERHANG_SECONDS):
             raise FailedError(Harm.LEAK, "The fetch had returned, but its pull request still waited for messages.")
@@ -309,7 +312,7 @@ class Session:
         if step.do == "forget":
             app.expected.clear()
             return
-        closes = any(not each.on and each.do in _CLOSING_ACTIONS for each in self._scenario.effects)
+        closes = any(each.action in _CLOSING_ACTIONS for each in self._scenario.steps)
         actions: dict[str, Callable[[], Awaitable[object]]] = {
             "store": lambda: self._publish_expected_values(step),
             "fault": self._inject_scenario_faults,
@@ -318,7 +321,9 @@ class Session:
             "await_subscription": lambda: self._wait_until_or_fail(
                 "subscribed", lambda: not proxy.is_paused and SUBJECT.encode() in proxy.list_subscribed_subjects()
             ),
-            "await_reconnect": lambda: self._wait_until_or_fail("reconnected", lambda: proxy.links[1:] or not closes),
+            "await_reconnect": lambda: self._wait_until_or_fail(
+                "reconnected", lambda: proxy.connections > 1 or not closes
+            ),
             "await_ready": self._wait_for_initial_values,
             "await_end": self._wait_for_end,
             "check_stopped": self._check_nothing_arrives,
@@ -339,38 +344,39 @@ class Session:
         await self._server.publish_test_values(values, step.size)
 
     async def _inject_scenario_faults(self) -> None:
-        effects = self._scenario.effects
-        if effects:
+        if self._scenario.effects:
             await asyncio.sleep(0.5)  # The last acks and pull requests must not race with the fault.
             self._app.record_fault_start(is_permanent=any(each.permanent for each in self._scenario.faults))
         if not self._faults_begun:
             self._began, self._frames_before_fault = time.monotonic(), self._proxy.frame_counts.copy()
         self._faults_begun += 1
-        self._proxy.rules += [Rule(each) for each in effects if each.on]
-        for effect in effects:
-            if not effect.on:
-                self._transcript.add_line("FAULT", effect.describe())
-                self._has_fault_struck |= bool(self._proxy.links)
-                await self._apply_fault_effect(effect)
-                await asyncio.sleep(0.1)  # The server must notice a closed connection before it delivers more.
+        for rule in self._scenario.rules:
+            self._proxy.rules.add(rule)
+        for step in self._scenario.steps:
+            self._transcript.add_line("FAULT", step.describe_effect())
+            self._has_fault_struck |= self._proxy.connections > 0
+            await self._perform_fault_step(step)
+            await asyncio.sleep(0.1)  # The server must notice a closed connection before it delivers more.
 
-    def _apply_fault_effect(self, effect: Effect) -> Awaitable[None]:
-        server = self._server
-        if effect.do == "update_consumer":
-            return server.update_consumer(effect.config)
-        actions: dict[str, Callable[[], Awaitable[None]]] = {
-            "restart": server.restart,
-            "step_down": server.step_down,
-            "step_down_consumers": server.step_down_consumers,
-            "delete_consumers": server.delete_consumers,
-            "unpin": server.unpin,
-            "wait": lambda: asyncio.sleep(effect.seconds),
-        }
-        return (
-            actions[effect.do]()
-            if effect.do in actions
-            else self._proxy.inject_connection_fault(effect, self._proxy.links)
-        )
+    async def _perform_fault_step(self, step: FaultStep) -> None:
+        server, rule = self._server, step.as_rule()
+        if rule is None:
+            actions: dict[str, Callable[[], Awaitable[None]]] = {
+                "kill": lambda: server.restart(step.seconds),
+                "hand_over": server.hand_over,
+                "hand_over_consumers": server.hand_over_consumers,
+                "delete_consumers": server.delete_consumers,
+                "update_consumer": lambda: server.update_consumer(step.config),
+                "unpin": server.unpin,
+                "wait": lambda: asyncio.sleep(step.seconds),
+            }
+            await actions[step.action]()
+        elif rule.action is Action.PAUSE:
+            self._proxy.pause(rule.duration)
+        else:
+            for link in self._proxy.list_working_links():
+                link.disturb_connection(rule)
+            await asyncio.sleep(step.seconds)
 
     async def _wait_for_all_messages(self) -> None:
         app = self._app
@@ -437,7 +443,7 @@ class Session:
 
     async def _check_connections_closed(self) -> None:
         await self._wait_until(lambda: False, self._limits.cleanup / 2)
-        if any(each.is_working for each in self._proxy.links):
+        if self._proxy.list_working_links():
             raise FailedError(Harm.LEAK, "The client connected again after it had been closed.")
 
     async def _check_sub_and_consumer_leaks(self) -> None:

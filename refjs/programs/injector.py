@@ -9,9 +9,10 @@ from functools import partial
 from typing import Final, cast, final
 
 from refjs.control import outages
+from refjs.control.actions import Action
 from refjs.control.conversation import Conversation
 from refjs.control.fields import ControlError
-from refjs.control.rules import Action, Rule
+from refjs.control.rules import Rule
 from refjs.control.sandbox import Sandbox, leader_of
 from refjs.control.traffic import Traffic as Seen
 from refjs.core.engine.events import DeadlineReached, Received
@@ -118,7 +119,7 @@ class Injector:
                 self._record_hit(fault, f"at {where}")
                 self._start_fault(fault, conversation, seen, message)
                 action = _EFFECTS[fault.fault][0]
-                return None if action is None else Rule(action=action)
+                return None if action is None else Rule(action)
         return None
 
     def _end_silence(self) -> None:
@@ -200,7 +201,8 @@ class Injector:
         group, members = self._sandbox.raft_groups_by_stream().get(stream, ("", []))
         if (leader := leader_of(members, group)) is not None and not self._sandbox.outages:
             # NATS_URL names the first server. It restarts at once, so that a new connection is never refused.
-            self._sandbox.crash(stream, leader.name, 0 if leader is self._sandbox.members[0] else lasting)
+            rule = Rule(Action.CRASH_BEFORE_WRITE, duration=0 if leader is self._sandbox.members[0] else lasting)
+            self._sandbox.disturb_server(rule, stream, leader.name)
 
     def redeliver_after_program_kill(self) -> None:
         """Redeliver the messages that a killed program had received."""

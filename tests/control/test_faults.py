@@ -9,8 +9,8 @@ import pytest
 from nats.js.errors import APIError, NoStreamResponseError, ServiceUnavailableError
 
 from refjs.control import AsyncControl, Control, ControlError
+from refjs.control.actions import EFFECTS, FRAME_KINDS, Action
 from refjs.control.operations import ACTIONS, OPERATIONS
-from refjs.control.rules import Action
 from refjs.control.traffic import classify_inbound
 from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.manual import sections
@@ -32,8 +32,10 @@ async def leader(shop: Shop) -> str:
 
 
 def test_fault_names_match_the_operation_table_and_the_simulator() -> None:
-    """The table offers every action, and each server fault has the name that the simulator gives it."""
-    assert tuple(Action) == ACTIONS
+    """The manual has every action and kind of frame, and a server fault has the name that the simulator gives it."""
+    assert EFFECTS.keys() == set(Action)
+    manual = sections("test-an-application/test-servers.md", "Fault rules")
+    assert [name for name in (*ACTIONS, *FRAME_KINDS) if f"`{name}`" not in manual] == []
     handlers = [name for name, each in OPERATIONS.items() if "outages" in each.handler]
     plans = sections("lists/plans.md", "Faults")
     assert [name for name in handlers if f"| `{name}` |" not in plans] == ["faults", "heal"]
@@ -66,6 +68,7 @@ def test_subject_is_parsed_into_kind_stream_and_consumer(subject: str, expected:
         ({"every": 2}, "135"),
         ({"limit": 2}, "3456"),
         ({"every": 2, "limit": 1}, "13456"),
+        ({"skip": 2, "limit": 2}, "1256"),
         ({"subject": "*.3"}, "12456"),
         ({"stream": "ORDERS", "client": "shop"}, ""),
         ({"stream": "OTHER"}, "123456"),
@@ -150,6 +153,34 @@ async def test_delayed_message_arrives_on_the_test_clock(refjs_async: AsyncContr
     assert await shop.count() == stored
     assert not await is_pending(refjs_async, order, "1s")
     assert await order == 1
+
+
+@coroutine
+async def test_lasting_rule_ends_that_long_after_its_first_hit(refjs_async: AsyncControl) -> None:
+    """The time before the first hit does not count."""
+    shop = await Shop.open(refjs_async)
+    await refjs_async.fault("refuse", lasting="3s")
+    for pause in ("1h", "2s"):
+        await refjs_async.advance(pause)
+        with pytest.raises(NoStreamResponseError):
+            await shop.order()
+    await refjs_async.advance("1s")
+    assert await shop.order() == 1
+
+
+@cluster
+@pytest.mark.parametrize(("action", "fields"), [("hand_over", {}), ("pause_leader", {"duration": "1h"})])
+@coroutine
+async def test_rule_replaces_the_leader_of_its_messages_stream(
+    refjs_async: AsyncControl, action: str, fields: dict[str, str]
+) -> None:
+    """The client's own server keeps running."""
+    shop = await Shop.open(refjs_async)
+    await refjs_async.hand_over("ORDERS", to="n2")
+    await refjs_async.fault(action, nth=1, **fields)
+    await shop.nc.publish("orders.new")
+    await refjs_async.advance("10s")
+    assert await leader(shop) in ("n1", "n3")
 
 
 @coroutine
@@ -322,6 +353,9 @@ async def test_waiting_pull_moves_to_the_next_leader_after_a_kill(refjs_async: A
         ("fault", {"action": "drop", "nth": 1, "every": 2}, "nth and every exclude each other"),
         ("fault", {"action": "refuse", "error": 7}, "7 is not a JetStream error code"),
         ("fault", {"action": "refuse", "on": "delivery"}, "refuse applies to messages from clients"),
+        ("fault", {"action": "cut"}, "cut applies to frames from the server"),
+        ("fault", {"action": "refuse", "text": "busy"}, "text must be a status"),
+        ("fault", {"action": "disconnect", "text": "a\r\nPING"}, "text must be a status"),
         ("fault", {"action": "drop", "subjekt": "a"}, 'there is no fault field "subjekt"; did you mean "subject"'),
         ("heal", {"id": 9}, 'there is no fault "9"; none exists yet'),
         ("kill", {"target": "n9"}, 'there is no target "n9"; use one of all, follower, leader, n1'),

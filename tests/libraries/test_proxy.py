@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from refjs.libraries.proxy import Proxy
 from refjs.libraries.record import Transcript
 from refjs.libraries.servers import HOST, Server
+from refjs.libraries.watcher import WatchingProxy
 
 
 @pytest.mark.parametrize("iterations", range(15))
@@ -20,18 +20,18 @@ def test_client_that_connects_while_the_proxy_closes_is_disconnected(iterations:
     errors: list[Exception] = []
 
     async def connect_and_close(server: Server) -> None:
-        proxy = Proxy(server, Transcript(), errors.append)
+        proxy = WatchingProxy(server, Transcript(), errors.append)
         with socket.create_connection((HOST, urlsplit(await proxy.start_listening()).port)) as client:
             client.settimeout(0)
             for _ in range(iterations):
                 await asyncio.sleep(0)
             await proxy.close()
-            assert all(link.to_server.is_closing() for link in proxy.links)
+            assert proxy.links == []
             with suppress(ConnectionResetError):
                 assert await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 1), 5) == b""
 
     with socket.create_server((HOST, 0)) as upstream:
         url = f"nats://{HOST}:{upstream.getsockname()[1]}"
-        asyncio.run(connect_and_close(Server(url, 1, "pull", lambda: asyncio.sleep(0))))
+        asyncio.run(connect_and_close(Server(url, 1, "pull", asyncio.sleep)))
 
     assert errors == []

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shlex
 import signal
@@ -12,11 +11,8 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from refjs.cli.main import main
-from refjs.libraries import frames
 from refjs.libraries.driver import Event, list_extensions
 from refjs.libraries.judge import Application
 from refjs.libraries.record import FailedError, Harm, ReportedError
@@ -197,25 +193,6 @@ def test_only_the_operations_own_error_excuses_its_end(
         application.record_and_check_event(Event("end"))
     with pytest.raises(result):
         application.has_all_messages()
-
-
-@given(
-    st.lists(st.sampled_from([b"PUB", b"hpub", b" ", b"a", b"3", b"9" * 5000, b"\r\n", b"\n", b"\xff"]), max_size=20)
-)
-def test_frames_are_a_prefix_of_any_input(parts: list[bytes]) -> None:
-    """Only the end of the input or a line that is too long stops the reader."""
-
-    async def read_all() -> bytes:
-        reader, read = asyncio.StreamReader(), b""
-        reader.feed_data(b"".join(parts))
-        reader.feed_eof()
-        try:
-            while True:
-                read += await frames.read_frame(reader)
-        except (EOFError, asyncio.LimitOverrunError):
-            return read
-
-    assert b"".join(parts).startswith(asyncio.run(read_all()))
 
 
 @pytest.mark.parametrize(
