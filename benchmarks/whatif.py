@@ -26,10 +26,10 @@ from benchmarks.generated import put
 from refjs.core.types.units import SECOND
 from refjs.search.loop import play_each
 from refjs.testing.peer import find_nats_server
-from sim.campaigns.pool import open_workers
 from sim.histories.records import Observed
 from sim.real.runner import run_real
 from sim.scenarios.whatif import whatif
+from sim.search.workers import open_workers
 from sim.whatif.failures import FAILURES, build_failure_plan
 from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_impact
 from sim.whatif.report import COMPARED_RELEASE

@@ -7,12 +7,11 @@ Every run is checked for violations and can be replayed from its seed.
 - ``clients`` contains simulated applications that use the real NATS protocol.
 - ``cluster`` builds a bare Raft group, a complete cluster or a standalone server, and can imitate nats-server releases.
 - ``histories`` records runs, ``checkers`` verifies the histories, and ``analysis`` derives further data from them.
-- ``scenarios`` defines and runs the tests, ``campaigns`` runs many seeds, and ``shrinking`` minimizes failing plans.
+- ``scenarios`` defines and runs the tests, and ``search`` looks for failing plans and shrinks them.
 - ``app`` runs a user's asyncio application in the simulated world.
 - ``programs`` runs a user's command against test servers, with faults that are tied to its messages.
 - ``whatif`` predicts the impact of failures on a user's configuration.
 - ``real`` plays plans against real server processes.
-- ``exploration`` generates plans and mutates the plans that add coverage.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
 - ``commands`` implements ``refjs sim`` (docs/study-failures/README.md).
 
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from refjs.support.durations import milliseconds
     from sim import actions, analysis, app, faults, gallery, histories, pictures
     from sim.app.timeline import timeline
-    from sim.app_search import first_failure
     from sim.checkers.catalogue import check_history
     from sim.clients.recorder import Servers, record
     from sim.cluster.jetstream_cluster import JetStreamCluster
@@ -37,6 +35,7 @@ if TYPE_CHECKING:
     from sim.scenarios.custom import load_scenario
     from sim.scenarios.registry import SCENARIOS
     from sim.scenarios.scenario import Run, Scenario, generate_plan, run
+    from sim.search.applications import first_failure
     from sim.workbench import RefusedError, Workbench, seconds
     from sim.world.releases import Release
     from sim.world.setup import Setup
@@ -51,7 +50,7 @@ else:
             __name__: ("actions", "analysis", "app", "faults", "gallery", "histories", "pictures"),
             "refjs.support.durations": ("milliseconds",),
             "sim.app.timeline": ("timeline",),
-            "sim.app_search": ("first_failure",),
+            "sim.search.applications": ("first_failure",),
             "sim.checkers.catalogue": ("check_history",),
             "sim.clients.recorder": ("Servers", "record"),
             "sim.cluster.jetstream_cluster": ("JetStreamCluster",),

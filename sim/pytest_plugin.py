@@ -58,8 +58,8 @@ def _find_first_failure(item: pytest.Function, main: Any, seeds: range, profile:
         from refjs.support.bad_input import BadInputError  # noqa: PLC0415
         from refjs.testing.used_guarantees import USED_GUARANTEES  # noqa: PLC0415
         from sim.app.timeline import timeline  # noqa: PLC0415 - imported on first use
-        from sim.app_search import Observations, first_failure  # noqa: PLC0415
         from sim.scenarios.application import build_application_scenario, parse_setup  # noqa: PLC0415
+        from sim.search.applications import Observations, first_failure  # noqa: PLC0415
     except ModuleNotFoundError as error:
         from refjs.support.lazy_names import missing_extra_message  # noqa: PLC0415
 

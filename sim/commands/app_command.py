@@ -19,14 +19,14 @@ from refjs.search.verdict import Verdict
 from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import escape_control_chars, make_console
 from sim.app.timeline import timeline
-from sim.app_search import Application, Observations, load_and_play_seed, load_application_once
-from sim.campaigns.pool import open_workers
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.commands.verdict_table import format_result_json, judge_failure
 from sim.limits import INT64_MAX
 from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.scenario import Run
+from sim.search.applications import Application, Observations, load_and_play_seed, load_application_once
+from sim.search.workers import open_workers
 from sim.wording import format_count
 from sim.world.setup import Setup
 

@@ -19,8 +19,6 @@ from refjs.search.run import SearchRun
 from refjs.search.signals import defer_signals
 from refjs.support.headline import COLORS
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from sim.campaigns.results import Results, Row
-from sim.campaigns.runner import campaign
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Kind, seconds
 from sim.commands.verdict_table import judge_runs
@@ -29,6 +27,8 @@ from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import complete, with_profile
+from sim.search.campaigns.results import Results, Row
+from sim.search.campaigns.runner import campaign
 from sim.wording import format_count
 from sim.world.releases import Release
 

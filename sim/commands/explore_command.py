@@ -22,10 +22,10 @@ from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Kind
 from sim.commands.verdict_table import judge_runs
-from sim.exploration.corpus import Corpus
-from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
 from sim.plans.seed_corpus import read_seed_corpus
-from sim.shrinking import plan_size
+from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
+from sim.search.shrinking import plan_size
 from sim.wording import format_count
 
 

@@ -35,8 +35,8 @@ from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.registry import SCENARIOS, scenario_named
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run, generate_plan, promised, run, with_profile
-from sim.shrinking import Progress as Shrunk
-from sim.shrinking import plan_size, shrink
+from sim.search.shrinking import Progress as Shrunk
+from sim.search.shrinking import plan_size, shrink
 from sim.wording import format_count
 
 _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')

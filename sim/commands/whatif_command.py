@@ -11,8 +11,8 @@ import msgspec
 from refjs.search.run import SearchRun
 from refjs.support.exit_codes import Exit
 from refjs.support.terminal import Progress, make_console
-from sim.campaigns.pool import open_workers
 from sim.plans.plan import Plan
+from sim.search.workers import open_workers
 from sim.whatif.failures import FAILURES, Failure
 from sim.whatif.inputs import read_stream_settings
 from sim.whatif.report import COMPARED_RELEASE, Report, Study

@@ -22,11 +22,11 @@ from refjs.cli.main import main
 from refjs.search.loop import play_each
 from refjs.search.run import SearchRun
 from sim.analysis.waits import longest_waits
-from sim.campaigns.pool import open_workers
-from sim.campaigns.results import BadResultsError, Results, Row, code_digest
-from sim.campaigns.runner import campaign, play
 from sim.checkers.verdict import Kind
 from sim.histories.records import Ended, Mark, Marked
+from sim.search.campaigns.results import BadResultsError, Results, Row, code_digest
+from sim.search.campaigns.runner import campaign, play
+from sim.search.workers import open_workers
 from sim.wording import format_count
 from sim.world.releases import Release
 from tests.sim.histories import acked, history, led, unknown
@@ -304,7 +304,7 @@ def test_parquet_without_pyarrow_is_refused_before_the_first_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the packages for Parquet, a campaign fails at once instead of running seeds that it cannot save."""
-    monkeypatch.delitem(sys.modules, "sim.campaigns.parquet", raising=False)
+    monkeypatch.delitem(sys.modules, "sim.search.campaigns.parquet", raising=False)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     assert main(["sim", "campaign", "raft_group", "--seeds", "1", "--out", str(tmp_path / "runs.parquet")]) == 2
     said = capsys.readouterr()

@@ -14,9 +14,6 @@ from sim.checkers.verdict import Kind
 from sim.clients.scripts import recorded_scripts
 from sim.clients.vector_client import vectors_expected_to_pass
 from sim.conformance_pass import conformance_plans
-from sim.exploration.corpus import BadCorpusError, Corpus, Entry
-from sim.exploration.mutators import FUZZ, SHARES, apply_mutators
-from sim.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import AddConsumer, AddStream, Backup, Burst, Delete, Play, Serving
@@ -25,6 +22,9 @@ from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 from sim.scenarios.plan_generator import generate_complete_plan, is_feasible_and_survivable
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
+from sim.search.exploration.corpus import BadCorpusError, Corpus, Entry
+from sim.search.exploration.mutators import FUZZ, SHARES, apply_mutators
+from sim.search.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
 from sim.world.setup import Setup
 from tools.corpus.sites import minimize_corpus
 

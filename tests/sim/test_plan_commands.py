@@ -25,7 +25,7 @@ from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.raft_group import raft_group
 from sim.scenarios.run_checks import FOLLOWS, STANDS
 from sim.scenarios.scenario import Run, run
-from sim.shrinking import Failure, NothingToShrinkError, plan_size, shrink
+from sim.search.shrinking import Failure, NothingToShrinkError, plan_size, shrink
 from sim.world.setup import Setup
 from tests.sim.histories import acked, history, holds
 

@@ -20,7 +20,7 @@ from sim.scenarios.scenario import Run, generate_plan, run
 SAFE = raft_group()
 ROOT = Path(__file__).parents[2]
 FINGERPRINT = (
-    "import sys; from sim.campaigns.runner import play; print(play(sys.argv[1], int(sys.argv[2])).fingerprint)"
+    "import sys; from sim.search.campaigns.runner import play; print(play(sys.argv[1], int(sys.argv[2])).fingerprint)"
 )
 
 

@@ -13,10 +13,10 @@ from refjs.core.types.rng import Rng
 from refjs.support.bad_input import BadInputError
 from refjs.support.core_build import COMPILED
 from refjs.support.terminal import Progress, escape_control_chars
-from sim.exploration.corpus import Corpus
-from sim.exploration.mutators import SHARES
-from sim.exploration.search import explore, generate_plans
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
+from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.mutators import SHARES
+from sim.search.exploration.search import explore, generate_plans
 from tools.corpus.sites import (
     CANDIDATES,
     conformance_script_plans,

@@ -26,7 +26,7 @@ from sim.cluster.raft_group import RaftGroup
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, run
-from sim.shrinking import AT_ONCE, Failure, plan_size, shrink
+from sim.search.shrinking import AT_ONCE, Failure, plan_size, shrink
 from tools.mutants.patch import Mutant, Patch, TimeLimitError, apply_mutants, cpu_time_limit, load_patch_mutants
 from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from tools.mutants.triggers import TRIGGERS

@@ -22,8 +22,10 @@ from msgspec.structs import replace
 from refjs.core.types.rng import Rng
 from refjs.support.bad_input import BadInputError
 from sim.checkers.verdict import Kind
-from sim.exploration.corpus import Corpus
-from sim.exploration.search import (
+from sim.plans.plan import Plan, in_words
+from sim.plans.seed_corpus import read_seed_corpus
+from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.search import (
     Execution,
     explore,
     fuzzable_scenarios,
@@ -31,9 +33,7 @@ from sim.exploration.search import (
     run_plan_with_coverage,
     shrink_plan,
 )
-from sim.plans.plan import Plan, in_words
-from sim.plans.seed_corpus import read_seed_corpus
-from sim.shrinking import NothingToShrinkError
+from sim.search.shrinking import NothingToShrinkError
 from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 

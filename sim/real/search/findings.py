@@ -20,7 +20,7 @@ from sim.plans.plan import Plan
 from sim.real.causes import list_fault_kinds_and_features
 from sim.real.report import Report
 from sim.real.search.trials import Trial
-from sim.shrinking import Part, list_settings, without_parts
+from sim.search.shrinking import Part, list_settings, without_parts
 
 _MAY_BE_LATE: Final = ("vanished", "undeleted", "bad-copy")
 """The safety violations that a server also shows while it is still catching up."""

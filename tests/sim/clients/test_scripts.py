@@ -17,7 +17,7 @@ from sim.pictures.story import describe_script_steps
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, parse_plan
 from sim.scenarios.scenario import Run
-from sim.shrinking import shrink
+from sim.search.shrinking import shrink
 from sim.world.setup import Setup
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Mutant, Patch, apply_mutants, mutant_from_patch

@@ -14,13 +14,13 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.rng import Rng
 from refjs.testing.virtual import VirtualServer
-from sim.campaigns.runner import campaign
 from sim.checkers.verdict import Kind
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.standalone_server import StandaloneServer
 from sim.histories.records import Completed, Delivered, FloorSeen, Mark, Marked, Outcome
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Deploy, run
+from sim.search.campaigns.runner import campaign
 from sim.world.disk import Fate, SimDisk
 from sim.world.world import World
 from tests.support.failing_disk import FailingDisk

@@ -10,7 +10,7 @@ from sim.plans.actions import Ids, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
-from sim.shrinking import plan_size
+from sim.search.shrinking import plan_size
 from tools.mutants.campaign import format_evidence_table, kill, run_seed_with_mutant
 from tools.mutants.patch import Mutant, Patch, load_patch_mutants
 from tools.mutants.runner import Result

@@ -9,10 +9,10 @@ import pytest
 
 from sim import SCENARIOS, Plan, run
 from sim.checkers.verdict import Kind
-from sim.exploration.search import run_plan_with_coverage
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Send
 from sim.scenarios import watchdog
+from sim.search.exploration.search import run_plan_with_coverage
 from sim.world.setup import Setup
 from tools.mutants.patch import CATALOGUE, apply_mutants, load_patch_mutants
 

@@ -32,7 +32,7 @@ from sim.real.search.load import LoadGauge
 from sim.real.search.trials import Trial, detect_server_version
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import run
-from sim.shrinking import shift_events_earlier
+from sim.search.shrinking import shift_events_earlier
 
 NEEDED = f.LostDisk(2_000, 500, "n2"), f.Kill(3_000, 500, "n1")
 LARGE = Plan(9_001, 59_001, (f.Pause(1_000, 500), *NEEDED, f.Partition(4_000, 5_000)), a.default_workload())

@@ -191,7 +191,7 @@ def _read_parquet(path: Path) -> list[Row]:
 def _import_parquet() -> ModuleType:
     """Import the Parquet module, which needs an optional dependency."""
     try:
-        module = import_module("sim.campaigns.parquet")
+        module = import_module("sim.search.campaigns.parquet")
     except ModuleNotFoundError as error:
         raise BadResultsError(missing_extra_message("Parquet", "campaign")) from error
     return module

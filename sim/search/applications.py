@@ -18,7 +18,7 @@ from sim.histories.records import AppRan
 from sim.plans.plan import Plan
 from sim.scenarios.custom import load_application
 from sim.scenarios.scenario import Run, Scenario, collect_garbage, generate_plan, run
-from sim.shrinking import shrink
+from sim.search.shrinking import shrink
 from sim.world.releases import Release
 from sim.world.setup import Setup
 

@@ -7,11 +7,11 @@ from functools import partial
 
 from refjs.search.loop import play_each
 from sim.analysis.waits import longest_waits
-from sim.campaigns.pool import open_workers
-from sim.campaigns.results import Row, plan_digest, scenario_code_digest
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import collect_garbage, complete, generate_plan, run, with_profile
+from sim.search.campaigns.results import Row, plan_digest, scenario_code_digest
+from sim.search.workers import open_workers
 from sim.world.releases import Release
 
 

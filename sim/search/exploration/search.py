@@ -20,18 +20,18 @@ from refjs.core.types.rng import Rng
 from refjs.search.loop import Loop, Task
 from refjs.search.workers import STOP_REQUESTED
 from refjs.support.core_build import COMPILED
-from sim.campaigns.pool import open_workers
 from sim.checkers.verdict import Kind
 from sim.conformance_pass import conformance_plans
-from sim.exploration.corpus import Corpus
-from sim.exploration.features import Features
-from sim.exploration.mutators import FUZZ, SHARES, generate_random_plan, mutate_plan
 from sim.plans.actions import Play
 from sim.plans.plan import Plan, RecordedResult
 from sim.scenarios.field_generator import pick_one
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, collect_garbage, complete, run
-from sim.shrinking import shrink
+from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.features import Features
+from sim.search.exploration.mutators import FUZZ, SHARES, generate_random_plan, mutate_plan
+from sim.search.shrinking import shrink
+from sim.search.workers import open_workers
 from sim.world.setup import Setup
 
 SHRINK_SECONDS: Final = 60.0
