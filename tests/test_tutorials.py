@@ -86,7 +86,7 @@ def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_conformance_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The server with an injected bug produces the deviation that the page shows."""
-    (transcript,) = blocks("test-an-implementation/README.md", "console", "Read a deviation")
+    (transcript,) = blocks("test-an-implementation/README.md", "console", "Read a finding")
     check_transcript(transcript, tmp_path)
 
 

@@ -11,11 +11,11 @@ from refjs.conform import corpus
 from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import OTHER_RELEASE
 from refjs.conform.deviation import Deviation
-from refjs.conform.reports.failures import failures_from_trace_finding
+from refjs.conform.reports.failures import failures_from_trace_deviation
 from refjs.conform.running.run import Report, Verdict, run
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import compare_observations
-from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from tests.conform.foreign import Change, Disguised
 
@@ -35,7 +35,9 @@ def failure_of(trace: Trace, edit: Callable[[list[Any]], object], case: Case | N
     edit(theirs[[*theirs][-1]])
     mismatch = compare_observations(ours, theirs, 0)
     assert mismatch is not None
-    return failures_from_trace_finding(Finding(trace, mismatch, ours, theirs), case or Case("", "", (), trace))[0]
+    return failures_from_trace_deviation(
+        TraceDeviation(trace, mismatch, ours, theirs), case or Case("", "", (), trace)
+    )[0]
 
 
 def complaints(report: Report) -> list[str]:

@@ -32,7 +32,7 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, compare_observations, normalize_recording
 from refjs.conform.traces.replication import TAKES_DOWN, add_replicas, list_faults
-from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Disrupt, FormCluster, Operate, Request, Step, Trace, TraceError
 from refjs.core.jetstream.consumers import consumer_host
 from refjs.testing.peer import find_nats_server
@@ -144,7 +144,7 @@ def test_a_correct_cluster_passes_every_kind_of_step() -> None:
         for action in ("scale", "move", "remove peer")
     )
     traces = [build_trace(scale, move, remove, LEAD), build_trace(LEAD, KILL, START, replace(LEAD, lane="again"))]
-    found: list[Finding | None] = []
+    found: list[TraceDeviation | None] = []
 
     def play() -> Task[None]:
         found.extend((yield Batch(traces)))
@@ -158,7 +158,7 @@ def test_a_correct_cluster_passes_every_kind_of_step() -> None:
 @needs_plain_core
 def test_random_traces_show_that_a_new_leader_forgets_delivery_counts() -> None:
     """Unmodified refjs is the control."""
-    found: list[Finding | None] = []
+    found: list[TraceDeviation | None] = []
 
     def play() -> Task[None]:
         found.extend((yield Batch(draw_traces(Part.ALL)[:12])))
@@ -172,15 +172,15 @@ def test_random_traces_show_that_a_new_leader_forgets_delivery_counts() -> None:
 @needs_plain_core
 def test_a_fault_of_a_new_leader_is_proven_shrunk_and_reproduced() -> None:
     """The shrunk trace keeps one of its two changes of leaders."""
-    case, found = Case("", "", (), build_trace(LEAD, replace(LEAD, lane="again", server="n2"))), list[Finding]()
+    case, found = Case("", "", (), build_trace(LEAD, replace(LEAD, lane="again", server="n2"))), list[TraceDeviation]()
     with closing(Target("", strict=False, commands=[FORGETFUL, REFJS]).make_scheduler(Need.CLUSTER)) as scheduler:
-        triage = Triage(scheduler, Causes(), lambda cause, _: found.append(cause.finding))
+        triage = Triage(scheduler, Causes(), lambda cause, _: found.append(cause.deviation))
         scheduler.run(iter([triage.play_confirm_and_shrink(case)]), lambda: bool(found))
     (finding,) = found
     assert finding.counts is not None
     assert (finding.counts.is_proven, finding.counts.is_fix) == (True, False)
     assert [type(step) for step in finding.trace.steps if isinstance(step, Operate | Disrupt)] == [Operate]
-    failure, *_ = failures.failures_from_trace_finding(finding, Case("", "", (), finding.trace), needs="cluster")
+    failure, *_ = failures.failures_from_trace_deviation(finding, Case("", "", (), finding.trace), needs="cluster")
     test = scripts.reproduce_call_argument(failure, None)
     assert test is not None
     results = [run_reproduction_once(test, None, start).result for start in (FORGETFUL, REFJS, None)]

@@ -11,7 +11,7 @@ from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compa
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.normalize import drop_heartbeats_before_messages
 from refjs.conform.traces.player import Player
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
@@ -41,7 +41,7 @@ def test_common_difference_is_ignored_unless_later_replies_depend_on_it(place: s
     """One repetition does not make a difference common."""
     builder, causes = TraceBuilder(), Causes()
     lane = builder.ask("CONSUMER.INFO.%S.C")
-    finding = Finding(builder.trace(), Mismatch(lane, f"[0].json.{place}", 4, 0), {}, {})
+    finding = TraceDeviation(builder.trace(), Mismatch(lane, f"[0].json.{place}", 4, 0), {}, {})
     causes.add_if_new(finding, minimal=True)
     causes.match_and_count_cause(finding)
     assert not causes.passed

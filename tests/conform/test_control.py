@@ -22,7 +22,7 @@ from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, Observations
 from refjs.conform.traces.control import compare_with_control
 from refjs.conform.traces.differences import first_mismatch_per_lane
-from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, profile
 from refjs.search.confirmation import Counts, Side
@@ -40,7 +40,7 @@ class TwoServers(Comparison):
 
     def __init__(self, candidate: Server, control: Server, is_late: Callable[[int], bool] = lambda _: False) -> None:
         self._servers, self._names, self._is_late = (candidate, control), count(), is_late
-        self._ended: dict[str, Finding | None] = {}
+        self._ended: dict[str, TraceDeviation | None] = {}
 
     def has_room(self, speed: int = FAST) -> bool:
         return len(self._ended) < 20
@@ -49,10 +49,12 @@ class TwoServers(Comparison):
         ours, theirs = normalized_refjs_replies(trace), self._servers[on_control](trace)
         found = first_mismatch_per_lane(trace, DEFAULT, ours, theirs, ANY_TIME, strict=True)
         name = str(next(self._names))
-        self._ended[name] = Finding(trace, found[0], ours, theirs, self._is_late(speed), found[1:]) if found else None
+        self._ended[name] = (
+            TraceDeviation(trace, found[0], ours, theirs, self._is_late(speed), found[1:]) if found else None
+        )
         return name
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         ended, self._ended = self._ended, {}
         return ended
 
@@ -62,13 +64,13 @@ class TwoServers(Comparison):
 
 def hunt(
     candidate: Server, control: Server, traces: Iterable[Trace], is_late: Callable[[int], bool] = lambda _: False
-) -> tuple[list[Finding], Triage]:
+) -> tuple[list[TraceDeviation], Triage]:
     """Return the findings of a search, and its triage. ``is_late`` says whether a play at a speed is delayed."""
     servers = TwoServers(candidate, control, is_late)
     causes, scheduler = Causes(), Scheduler(servers, partial(compare_with_control, strict=True))
     triage = Triage(scheduler, causes, lambda *_: None)
     scheduler.run(triage.play_confirm_and_shrink(Case("", "", (), each)) for each in traces)
-    return [each.finding for each in causes], triage
+    return [each.deviation for each in causes], triage
 
 
 def miscount(happens: Callable[[], bool] = lambda: True, **errors: int) -> Server:

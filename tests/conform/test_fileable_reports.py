@@ -34,7 +34,7 @@ from refjs.conform.running.run import AS_CONTROL, Outcome, Report, Verdict
 from refjs.conform.scorecard import Result, scorecard_of
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Disrupt, FormCluster, Operate, Request, Trace
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
@@ -63,8 +63,8 @@ def _return_purged_message(*, kill: bool = True) -> Deviation:
 
 def _fail_at(played: Trace, mismatch: Mismatch, counts: Counts | None = None) -> Deviation:
     ours, theirs = ({mismatch.lane: [{"json": {"seq": each}}]} for each in (mismatch.ours, mismatch.theirs))
-    finding = Finding(played, mismatch, ours, theirs, counts=counts)
-    return failures.failures_from_trace_finding(finding, Case("", "", (), played))[0]
+    finding = TraceDeviation(played, mismatch, ours, theirs, counts=counts)
+    return failures.failures_from_trace_deviation(finding, Case("", "", (), played))[0]
 
 
 def _run_program(source: str, argument: str) -> tuple[int, str]:

@@ -14,7 +14,7 @@ from refjs.conform.families import hunted
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scripts import STANDALONE, Need, restart_or_timing_requirement, select_generated_cases
-from refjs.conform.hunting.trace_command import describe_finding
+from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import normalized_refjs_replies
@@ -67,4 +67,4 @@ def test_nats_server_agrees_with_refjs_on_hunt_cases(need: Need, nats_server_bin
         mask_restart_bugs(),
     ):
         differences = check(Target(server.url).with_owned_server(server), traces)
-    assert not differences, "\n".join(f"{name}\n{describe_finding(finding)}" for name, finding in differences.items())
+    assert not differences, "\n".join(f"{name}\n{describe_deviation(finding)}" for name, finding in differences.items())

@@ -25,7 +25,7 @@ from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
 from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
-from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, Profile, profile
 from tests.support.stream_scenario import Scenario
@@ -47,7 +47,7 @@ class BetweenReleases(Comparison):
         self._begun[str(id(trace))] = trace
         return str(id(trace))
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         found = {name: self._compare(trace) for name, trace in self._begun.items()}
         self._begun = {}
         return found
@@ -56,10 +56,10 @@ class BetweenReleases(Comparison):
         assert not self._begun
         self.closed = True
 
-    def _compare(self, trace: Trace) -> Finding | None:
+    def _compare(self, trace: Trace) -> TraceDeviation | None:
         ours, theirs = normalized_refjs_replies(trace), normalized_refjs_replies(trace, self._other)
         mismatch = compare_observations(ours, theirs, ANY_TIME)
-        return None if mismatch is None else Finding(trace, mismatch, ours, theirs)
+        return None if mismatch is None else TraceDeviation(trace, mismatch, ours, theirs)
 
 
 def _hunt(other: Profile, traces: int) -> list[Cause]:
@@ -69,7 +69,7 @@ def _hunt(other: Profile, traces: int) -> list[Cause]:
     scheduler = Scheduler(BetweenReleases(other))
     triage = Triage(scheduler, causes, lambda cause, _: reported.append(cause))
     scheduler.run(map(triage.play_confirm_and_shrink, islice(timeless, traces)))
-    triage.report_unshrunk_findings()
+    triage.report_unshrunk_deviations()
     assert reported == list(causes)
     return reported
 
@@ -121,7 +121,7 @@ def test_each_cause_is_reported_once_with_a_short_trace() -> None:
     """A frequent difference is reported as one cause with a few steps, and does not hide other differences."""
     causes = _hunt(profile("2.11.0"), 60)
     assert sum(cause.explains for cause in causes) > 2 * len(causes)
-    assert max(len(cause.finding.trace.steps) for cause in causes) <= 5
+    assert max(len(cause.deviation.trace.steps) for cause in causes) <= 5
     shown = [(cause.symptom, cause.parts) for cause in causes]
     assert len(set(shown)) == len(shown)
     assert len({cause.symptom.request for cause in causes}) >= 3  # A frequent difference does not hide the others.

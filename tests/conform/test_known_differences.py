@@ -11,7 +11,7 @@ from refjs.conform.hunting.known_differences import KnownDifference, find_known_
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.stretch import scale_trace_times
 from tests.search.bug_patterns import find_excuse, load_patterns
 
@@ -20,12 +20,12 @@ def _get_known(name: str) -> KnownDifference:
     return next(each for each in load_known_differences() if each.id == name)
 
 
-def _edit_finding(known: KnownDifference, replacements: dict[str, str]) -> Finding:
+def _edit_finding(known: KnownDifference, replacements: dict[str, str]) -> TraceDeviation:
     texts = trace.encode(known.trace), json.dumps(known.symptoms[0])
     for old, new in replacements.items():
         assert old in texts[0] + texts[1]
         texts = texts[0].replace(old, new), texts[1].replace(old, new)
-    return Finding(trace.decode(texts[0]), Mismatch(*json.loads(texts[1])), {}, {})
+    return TraceDeviation(trace.decode(texts[0]), Mismatch(*json.loads(texts[1])), {}, {})
 
 
 def test_every_stored_trace_matches_its_own_entry() -> None:
@@ -65,7 +65,7 @@ def test_retry_that_is_stored_after_a_restart_is_not_known_if_its_original_is_st
     builder.restart()
     lane = builder.publish("%.a", headers={"Nats-Msg-Id": "a"})
     symptom = _get_known("ids-after-start").symptoms[0]._replace(lane=lane)
-    assert find_known_difference(Finding(builder.trace(), symptom, {}, {})) is None
+    assert find_known_difference(TraceDeviation(builder.trace(), symptom, {}, {})) is None
 
 
 def test_choice_of_refjs_is_not_described_as_a_bug() -> None:
@@ -94,5 +94,5 @@ def test_judge_does_not_excuse_a_consumer_update_for_two_consumers(endpoint: str
     builder.ask(f"CONSUMER.{endpoint}", {"config": {}})
     builder.publish("%.b")
     mismatch = Mismatch(builder.ask("CONSUMER.INFO.%S.C"), "[0].json.num_pending", 1, 0)
-    bug = find_excuse(Finding(builder.trace(), mismatch, {}, {}))
+    bug = find_excuse(TraceDeviation(builder.trace(), mismatch, {}, {}))
     assert (bug and bug.id) == ("filter-removed" if is_known else None)

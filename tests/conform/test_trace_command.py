@@ -19,11 +19,11 @@ from refjs.conform.hunting.symptoms import features_of_steps
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Request, Trace
 
 URL: Final = "nats://user:s3cret-word@127.0.0.1:1"
-Behaviour = Callable[[Trace, int], Finding | None]
+Behaviour = Callable[[Trace, int], TraceDeviation | None]
 
 
 class _Server(Comparison):
@@ -40,7 +40,7 @@ class _Server(Comparison):
         self._begun.append((trace, speed))
         return "only"
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         return {"only": self._behaviour(*self._begun.pop())}
 
     def close(self) -> None:
@@ -51,10 +51,10 @@ def _serve(monkeypatch: pytest.MonkeyPatch, behaviour: Behaviour) -> None:
     monkeypatch.setattr(Target, "comparison", lambda *_: _Server(behaviour))
 
 
-def _wrong_purge(played: Trace, _speed: int) -> Finding | None:
+def _wrong_purge(played: Trace, _speed: int) -> TraceDeviation | None:
     purges = [step for step in played.steps if isinstance(step, Request) and ".PURGE." in step.subject]
     mismatch = Mismatch(purges[0].lane, "[0].json.purged", "a", "s3cret-word") if purges else None
-    return mismatch and Finding(played, mismatch, {}, {})
+    return mismatch and TraceDeviation(played, mismatch, {}, {})
 
 
 def _run(*words: object) -> int:
@@ -89,7 +89,7 @@ def test_an_interrupted_run_resumes(monkeypatch: pytest.MonkeyPatch, tmp_path: P
     """After Ctrl-C, the same command ends with the same result as an uninterrupted run."""
     state, whole, calls = tmp_path / "state.json", tmp_path / "whole.json", iter(range(20))
 
-    def interrupted(played: Trace, speed: int) -> Finding | None:
+    def interrupted(played: Trace, speed: int) -> TraceDeviation | None:
         if next(calls, None) is None:
             raise KeyboardInterrupt
         return _wrong_purge(played, speed)
@@ -119,10 +119,14 @@ def test_only_a_stable_difference_is_confirmed(monkeypatch: pytest.MonkeyPatch) 
     """A difference that vanishes at a lower speed is dropped. One that keeps changing is inconclusive."""
     positions = iter("abcd")
 
-    def behaviour(played: Trace, speed: int) -> Finding | None:
+    def behaviour(played: Trace, speed: int) -> TraceDeviation | None:
         name = str(getattr(played.steps[0], "subject", ""))
         mismatch = Mismatch("ask0", next(positions) if name == "changing" else "", 1, 2)
-        return None if name == "vanishing" and speed == SLOWEST else Finding(played, mismatch, {}, {}, name == "late")
+        return (
+            None
+            if name == "vanishing" and speed == SLOWEST
+            else TraceDeviation(played, mismatch, {}, {}, name == "late")
+        )
 
     _serve(monkeypatch, behaviour)
     names = ("stable", "vanishing", "changing", "late")

@@ -17,14 +17,14 @@ from refjs.conform.hunting.comparisons import RESTARTING, Interrupted, Target
 from refjs.conform.hunting.scheduler import FAST
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Fatal, Message, Search, Searcher, Untried
-from refjs.conform.hunting.shrink import shrink_finding_trace
-from refjs.conform.hunting.trace_command import describe_finding
+from refjs.conform.hunting.shrink import shrink_deviation_trace
+from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.language.matching import Json
 from refjs.conform.owned import setups
 from refjs.conform.traces import trace as traces
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch, json_body_of
-from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
 from refjs.conform.traces.trace import Trace, TraceError, restarts_of, setups_of
 from refjs.core.types.profile import DEFAULT
@@ -142,11 +142,11 @@ def test_only_traces_with_compatible_restarts_are_batched(monkeypatch: pytest.Mo
     assert batches == [["stop", "stop kill"], ["kill"], ["aes", "aes stop"], ["chacha"], ["stop stop"]]
 
 
-def shrink_and_count_rounds(trace: Trace, differs: Callable[[Trace], Finding | None]) -> tuple[Trace, int]:
+def shrink_and_count_rounds(trace: Trace, differs: Callable[[Trace], TraceDeviation | None]) -> tuple[Trace, int]:
     """Shrink ``trace``, and return the result and the number of batches that were played."""
     first = differs(trace)
     assert first is not None
-    task, rounds = shrink_finding_trace(first), 1
+    task, rounds = shrink_deviation_trace(first), 1
     batch = next(task)
     with pytest.raises(StopIteration) as ended:  # noqa: PT012 (the task ends inside the loop)
         while True:
@@ -162,9 +162,9 @@ def test_shrinking_keeps_all_config_changes_or_none(*, needs_key: bool) -> None:
     trace.restart(setup=Setup(key="new"))
     lane = trace.request_stream_info()
 
-    def differs(played: Trace) -> Finding | None:
+    def differs(played: Trace) -> TraceDeviation | None:
         shown = any(getattr(step, "lane", "") == lane for step in played.steps) and (setups_of(played) or not needs_key)
-        return Finding(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
+        return TraceDeviation(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
 
     small, _ = shrink_and_count_rounds(trace.trace(), differs)
     assert (len(setups_of(small)), len(restarts_of(small))) == (3 * needs_key,) * 2
@@ -178,10 +178,10 @@ def test_trace_that_needs_its_restart_is_shrunk_in_few_rounds() -> None:
     trace.restart(kill=True)
     lane = trace.request_stream_info()
 
-    def differs(played: Trace) -> Finding | None:
+    def differs(played: Trace) -> TraceDeviation | None:
         lanes = {getattr(step, "lane", "") for step in played.steps}
         shown = restarts_of(played) and {publishes[17], lane} <= lanes and not lanes.isdisjoint(publishes[30:])
-        return Finding(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
+        return TraceDeviation(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
 
     small, rounds = shrink_and_count_rounds(trace.trace(), differs)
     steps = small.steps
@@ -233,4 +233,4 @@ def test_data_loss_on_upgrade_is_detected(tmp_path: Path) -> None:
         found = check(
             Target(server.url, factors=RESTARTING).with_owned_server(server), {case.name: case.trace for case in cases}
         )
-    assert list(found) == [upgrade.name], "\n".join(map(describe_finding, found.values()))
+    assert list(found) == [upgrade.name], "\n".join(map(describe_deviation, found.values()))

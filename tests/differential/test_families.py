@@ -15,7 +15,7 @@ import pytest
 from refjs.conform.families import consumers, streams
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.trace_command import describe_finding
+from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.traces.builder import Family
 from refjs.conform.traces.trace import has_restarts
 from refjs.testing.peer import RealServer
@@ -33,4 +33,4 @@ def test_generated_cases_match_nats_server(families: Sequence[Family], nats_serv
     found = [case for family in families for case in family() if not has_restarts(case.trace)][::SAMPLE]
     with RealServer(binary=nats_server_binary) as server:
         differences = check(Target(server.url), {case.name: case.trace for case in found})
-    assert not differences, "\n".join(f"{name}\n{describe_finding(finding)}" for name, finding in differences.items())
+    assert not differences, "\n".join(f"{name}\n{describe_deviation(finding)}" for name, finding in differences.items())

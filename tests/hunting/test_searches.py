@@ -54,7 +54,7 @@ def test_injected_purge_bug_is_found_and_shrunk() -> None:
     assert causes
     for cause in causes:
         assert {"STREAM.PURGE", "STREAM.PURGE keep"} <= cause.parts
-        assert len(cause.finding.trace.steps) <= 6
+        assert len(cause.deviation.trace.steps) <= 6
 
 
 def test_reply_delayed_past_a_timer_is_inconclusive() -> None:

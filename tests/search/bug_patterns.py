@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from refjs.conform.hunting.symptoms import difference_signature, short_step_name
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Step, Trace
 
 _MISSING: Final = "(error 10037|error 10057|status 404)"
@@ -52,7 +52,7 @@ def load_patterns(name: str) -> list[BugPattern]:
     return msgspec.toml.decode(Path(__file__).with_name(name).read_bytes(), type=dict[str, list[BugPattern]])["bug"]
 
 
-def find_excuse(finding: Finding) -> BugPattern | None:
+def find_excuse(finding: TraceDeviation) -> BugPattern | None:
     """Return the entry of ``reference_excuses.toml`` that explains a difference."""
     symptom, bugs = " ".join(difference_signature(finding)), load_patterns("reference_excuses.toml")
     symptoms = (symptom, *_CONTENTS) if _OF_CONTENTS.search(symptom) else (symptom,)

@@ -29,7 +29,7 @@ from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import difference_signature, has_symptom
 from refjs.conform.owned import OwnedServer
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import RELEASES, profile
 from tests.released_server import build_nats_server
@@ -54,7 +54,7 @@ def start_command(binary: Path) -> str:
     return f"{shlex.quote(str(binary.resolve()))} -c {{config}}"
 
 
-def find_repeated(findings: Sequence[Finding], passed: set[str], release: str, binary: Path) -> set[int]:
+def find_repeated(findings: Sequence[TraceDeviation], passed: set[str], release: str, binary: Path) -> set[int]:
     """Return the indexes of the findings that another release shows too."""
     repeated = set[int]()
 

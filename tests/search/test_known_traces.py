@@ -15,7 +15,7 @@ from refjs.conform.hunting.scheduler import SLOWER, Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import restart_or_timing_requirement
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces import trace
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from tests.released_server import release_of
 from tests.search.bug_yield import start_command
 
@@ -41,7 +41,7 @@ def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, r
         target = Target(server.target, strict=False, factors=RESTARTING if restarts else STRETCHED).with_owned_server(
             server
         )
-        findings: dict[int, Finding] = {}
+        findings: dict[int, TraceDeviation] = {}
         # A difference counts only if all four runs show it, and a step can be late while all traces are running.
         for _ in range(2):
             findings |= check(target, traces)

@@ -12,7 +12,7 @@ import msgspec
 
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace, TraceError
 from refjs.search.budget import Budget
 from refjs.support.input_files import read_input_file
@@ -52,14 +52,14 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
         known = f", {self.known:,} excused by an earlier run" if self.known else ""
         return f"{self.same:,} same, {len(self.different):,} different, {self.untold:,} inconclusive{known}"
 
-    def record_trace_result(self, number: int, finding: Finding | None) -> None:
+    def record_trace_result(self, number: int, deviation: TraceDeviation | None) -> None:
         """Record whether the server matched refjs on the trace with the given number."""
         self.doubtful += range(self.played, number + 1)
         self.played = max(self.played, number + 1)
         self.doubtful.remove(number)
-        if finding is None:
+        if deviation is None:
             self.same += 1
-        elif finding.inconclusive:
+        elif deviation.inconclusive:
             self.untold += 1
         else:
             self.different.append(number)
@@ -102,7 +102,7 @@ class Campaign:
         self.state = state = CampaignState(seed=seed) if path is None else load_state(path, seed)
         # The state file does not hold the details of differences, so the traces that differed earlier are played again.
         state.doubtful, state.different = sorted({*state.different, *state.doubtful}), []
-        self.findings: list[Finding] = []
+        self.deviations: list[TraceDeviation] = []
         self._source = source
         self._path = path
         self._save_progress()
@@ -111,10 +111,10 @@ class Campaign:
         """Check the first ``count`` traces until ``budget`` is spent, and skip traces that already have a verdict."""
         state = self.state
 
-        def report(number: int, finding: Finding | None) -> None:
-            state.record_trace_result(number, finding)
-            if finding is not None and not finding.inconclusive:
-                self.findings.append(finding)
+        def report(number: int, deviation: TraceDeviation | None) -> None:
+            state.record_trace_result(number, deviation)
+            if deviation is not None and not deviation.inconclusive:
+                self.deviations.append(deviation)
             progress.update(description=f"Playing traces ({state})", completed=state.played - len(state.doubtful))
             if time.monotonic() > self._saved + _SAVE_SECONDS:
                 self._save_progress()

@@ -12,7 +12,7 @@ from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import is_creation_time_mismatch
 from refjs.conform.traces.differences import skippable_mismatch_field
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Request, Step, Trace
 
 _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
@@ -30,14 +30,16 @@ _COMMON: Final = 8
 class Cause:
     """A reported difference. ``explains`` counts the traces that have its symptom and use all of its features."""
 
-    def __init__(self, finding: Finding, *, minimal: bool = True) -> None:
-        self.finding = finding
+    def __init__(self, deviation: TraceDeviation, *, minimal: bool = True) -> None:
+        self.deviation = deviation
         self.minimal = minimal
         self.explains = 1
-        self.symptom = difference_signature(finding)
+        self.symptom = difference_signature(deviation)
         # No setting affects a creation time, so one trace explains all others with that symptom.
         self.parts = (
-            frozenset[str]() if is_creation_time_mismatch(finding.mismatch) else features_of_steps(finding.trace.steps)
+            frozenset[str]()
+            if is_creation_time_mismatch(deviation.mismatch)
+            else features_of_steps(deviation.trace.steps)
         )
 
 
@@ -56,44 +58,44 @@ class Causes:
     def __iter__(self) -> Iterator[Cause]:
         return iter(self._all)
 
-    def record_other_search_finding(self, finding: Finding) -> Cause:
+    def record_other_search_deviation(self, deviation: TraceDeviation) -> Cause:
         """Record a difference that another search has shrunk and reported."""
-        self._of_others.append(Cause(finding))
+        self._of_others.append(Cause(deviation))
         return self._of_others[-1]
 
-    def find_matching_cause(self, finding: Finding) -> Cause | None:
-        """Return the known difference that ``finding`` repeats, or None if it is new."""
-        symptom, parts = difference_signature(finding), features_of_steps(finding.trace.steps)
+    def find_matching_cause(self, deviation: TraceDeviation) -> Cause | None:
+        """Return the known difference that ``deviation`` repeats, or None if it is new."""
+        symptom, parts = difference_signature(deviation), features_of_steps(deviation.trace.steps)
         causes = (*self._all, *self._of_others)
         return next((cause for cause in causes if cause.symptom == symptom and cause.parts <= parts), None)
 
-    def match_and_count_cause(self, finding: Finding) -> Cause | None:
+    def match_and_count_cause(self, deviation: TraceDeviation) -> Cause | None:
         """Return the same as ``find_matching_cause``, and count the repetition."""
-        known = self.find_matching_cause(finding)
+        known = self.find_matching_cause(deviation)
         if known is not None:
             known.explains += 1
-            if known.explains >= _COMMON and (field := skippable_mismatch_field(finding.mismatch)):
+            if known.explains >= _COMMON and (field := skippable_mismatch_field(deviation.mismatch)):
                 self.passed.add(field)
         return known
 
-    def is_symptom_limit_reached(self, finding: Finding) -> bool:
-        """Return whether the limit on differences with the symptom of ``finding`` has been reached."""
-        symptom = difference_signature(finding)
+    def is_symptom_limit_reached(self, deviation: TraceDeviation) -> bool:
+        """Return whether the limit on differences with the symptom of ``deviation`` has been reached."""
+        symptom = difference_signature(deviation)
         return sum(cause.symptom == symptom for cause in (*self._all, *self._of_others)) >= _VARIANTS
 
-    def add_if_new(self, finding: Finding, *, minimal: bool) -> Cause | None:
+    def add_if_new(self, deviation: TraceDeviation, *, minimal: bool) -> Cause | None:
         """Record a confirmed difference. Return None if it repeats a known one."""
-        if self.match_and_count_cause(finding) is not None:
+        if self.match_and_count_cause(deviation) is not None:
             return None
-        self._all.append(Cause(finding, minimal=minimal))
+        self._all.append(Cause(deviation, minimal=minimal))
         return self._all[-1]
 
 
-def trace_avoiding_known_bug(finding: Finding, cause: Cause) -> Trace | None:
-    """Return a copy of the finding's trace that avoids the known bug ``cause``, or None if that is impossible."""
-    trace = finding.trace
-    shown = find_step_by_lane(trace, finding.mismatch.lane)
-    if not isinstance(shown, Request) or is_creation_time_mismatch(finding.mismatch):
+def trace_avoiding_known_bug(deviation: TraceDeviation, cause: Cause) -> Trace | None:
+    """Return a copy of the deviation's trace that avoids the known bug ``cause``, or None if that is impossible."""
+    trace = deviation.trace
+    shown = find_step_by_lane(trace, deviation.mismatch.lane)
+    if not isinstance(shown, Request) or is_creation_time_mismatch(deviation.mismatch):
         return None
     if api_endpoint_of_subject(shown.subject).startswith(_CREATES):
         steps = [_strip_bug_triggers_from_step(step, cause) for step in trace.steps]

@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Task, confirm_difference
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
-from refjs.conform.hunting.shrink import shrink_finding_trace
-from refjs.conform.traces.run import Finding
+from refjs.conform.hunting.shrink import shrink_deviation_trace
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.search.budget import Budget
 
@@ -26,36 +26,36 @@ A nondeterministic result usually changes in at least one of four runs.
 def check(
     target: Target,
     traces: Mapping[_Key, Trace],
-    report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
+    report: Callable[[_Key, TraceDeviation | None], None] = lambda _key, _deviation: None,
     budget: Budget | None = None,
-) -> dict[_Key, Finding]:
-    """Play each trace up to four times, and return a finding for each trace that differs from refjs every time.
+) -> dict[_Key, TraceDeviation]:
+    """Play each trace up to four times, and return a deviation for each trace that differs from refjs every time.
 
-    A returned finding is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
+    A returned deviation is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
     trace's result as soon as the result is known. No trace starts after ``budget`` is spent. Raises ``TargetError`` if
     the server is unreachable.
     """
-    findings: dict[_Key, Finding] = {}
+    deviations: dict[_Key, TraceDeviation] = {}
 
     def task(key: _Key) -> Task[None]:
-        finding = yield from confirm_difference(traces[key], _SPEEDS)
-        if finding is not None:
-            findings[key] = finding
-        report(key, finding)
+        deviation = yield from confirm_difference(traces[key], _SPEEDS)
+        if deviation is not None:
+            deviations[key] = deviation
+        report(key, deviation)
 
     _run_tasks_by_restart_or_timing_need(target, ((trace, task(key)) for key, trace in traces.items()), budget)
-    return findings
+    return deviations
 
 
-def shrink_findings(target: Target, findings: Sequence[Finding]) -> list[Finding]:
+def shrink_deviations(target: Target, deviations: Sequence[TraceDeviation]) -> list[TraceDeviation]:
     """Reduce the trace of each difference to the smallest trace that still reproduces the difference."""
-    results = list(findings)
+    results = list(deviations)
 
     def task(index: int) -> Task[None]:
-        results[index] = (yield from shrink_finding_trace(findings[index])) or findings[index]
+        results[index] = (yield from shrink_deviation_trace(deviations[index])) or deviations[index]
 
     _run_tasks_by_restart_or_timing_need(
-        target, ((finding.trace, task(index)) for index, finding in enumerate(findings))
+        target, ((deviation.trace, task(index)) for index, deviation in enumerate(deviations))
     )
     return results
 

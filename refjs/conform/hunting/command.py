@@ -92,7 +92,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     def report(finding: Deviation) -> None:
         with progress.paused():
             print_finding_line(console, redact_failure(finding, hunt.results.secrets))
-        progress.update(description=f"{activity}, {format_count_with_noun(len(hunt.deviations), 'deviation')} so far")
+        progress.update(description=f"{activity}, {format_count_with_noun(len(hunt.deviations), 'finding')} so far")
 
     hunt = Hunt(
         url=args.url or "",

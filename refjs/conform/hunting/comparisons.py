@@ -30,7 +30,7 @@ from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Restarter, play
 from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
 from refjs.conform.traces.replay import replay_and_find_mismatch
-from refjs.conform.traces.run import Finding, refjs_replies_or_error
+from refjs.conform.traces.run import TraceDeviation, refjs_replies_or_error
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import scale_trace_times
 from refjs.conform.traces.trace import Request, Restart, Trace, restarts_of, setups_of
@@ -87,7 +87,7 @@ _OVERTAKEN: Final = 6
 _TRIES: Final = 3
 """The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 
-Evaluate: TypeAlias = Callable[[Recording], Finding | None]
+Evaluate: TypeAlias = Callable[[Recording], TraceDeviation | None]
 
 
 class Target(NamedTuple):
@@ -140,7 +140,7 @@ class Target(NamedTuple):
         contrast = partial(compare_with_control, strict=self.strict, passed=self.passed)
         return Scheduler(self.comparison(need), contrast if self.control or self.commands[1:] else None)
 
-    def compare_untimed(self, trace: Trace, ours: Observations, recording: Recording) -> Finding | None:
+    def compare_untimed(self, trace: Trace, ours: Observations, recording: Recording) -> TraceDeviation | None:
         """Compare a play in lockstep with the replies ``ours`` of refjs."""
         expected, actual = said(ours), said(normalize_recording(recording))
         found = first_mismatch_per_lane(
@@ -149,7 +149,7 @@ class Target(NamedTuple):
         if not found:
             return None
         is_late = is_reply_too_late(trace, recording, found[0].lane)
-        return Finding(trace, found[0], expected, actual, is_late, found[1:])
+        return TraceDeviation(trace, found[0], expected, actual, is_late, found[1:])
 
     def comparison(self, need: Need) -> Comparison:
         """Return a new ``Comparison`` for traces that need a cluster, restarts, real time or none of them."""
@@ -270,25 +270,25 @@ class _Concurrent(Comparison):
         self._tries[name] = tried._replace(name=tried.name or name), evaluate
         return name
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         self._begun = 0
         ended = self._stage.advance_traces()
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
             # Report a server crash once, instead of as a difference in each running trace.
             self._target.require_responsive()
-        findings: dict[str, Finding | None] = {}
+        deviations: dict[str, TraceDeviation | None] = {}
         for name, recording in ended.items():
             tried, evaluate = self._tries.pop(name)
-            finding = evaluate(recording)
-            if self._is_timing_telling(tried, finding):
+            deviation = evaluate(recording)
+            if self._is_timing_telling(tried, deviation):
                 self._adjust_concurrency(recording)
-            if finding is not None and finding.inconclusive and tried.number < _TRIES:
+            if deviation is not None and deviation.inconclusive and tried.number < _TRIES:
                 self._start_trace(tried._replace(number=tried.number + 1))
             else:
-                findings[tried.name] = finding
-        return findings
+                deviations[tried.name] = deviation
+        return deviations
 
-    def _is_timing_telling(self, _tried: _Try, _finding: Finding | None) -> bool:
+    def _is_timing_telling(self, _tried: _Try, _deviation: TraceDeviation | None) -> bool:
         """Return whether the timing of a finished play says anything about the load on the machine."""
         return True
 
@@ -327,8 +327,8 @@ class InSteps(_Concurrent):
     def _timing_shows_overload(self, recording: Recording) -> bool:
         return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
 
-    def _is_timing_telling(self, tried: _Try, finding: Finding | None) -> bool:
-        return tried.speed == FAST and finding is None  # The other plays pause, or wait for a reply that never comes.
+    def _is_timing_telling(self, tried: _Try, deviation: TraceDeviation | None) -> bool:
+        return tried.speed == FAST and deviation is None  # The other plays pause, or wait for a reply that never comes.
 
     def _expect_replies(self, trace: Trace) -> Observations:
         """Return the replies of refjs. The control's play of a trace directly follows the candidate's."""
@@ -354,11 +354,11 @@ class _OnSchedule(Performer):
 
 def _compare_slowed_trace(
     target: Target, trace: Trace, speed: int, recording: Recording, *, jitter: bool
-) -> Finding | None:
-    """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
+) -> TraceDeviation | None:
+    """Compare the recording of a slowed-down trace with refjs. The returned deviation holds the original trace."""
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
-    finding = replay_and_find_mismatch(
+    deviation = replay_and_find_mismatch(
         scale_trace_times(trace, factor),
         recording,
         factor,
@@ -368,7 +368,7 @@ def _compare_slowed_trace(
         passed=target.passed,
         masks=not target.control,
     )
-    return finding and finding._replace(trace=trace)
+    return deviation and deviation._replace(trace=trace)
 
 
 @final
@@ -383,12 +383,12 @@ class InTime(_Concurrent):
     def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
         factor = self._target.factors[speed]
 
-        def evaluate(recording: Recording) -> Finding | None:
+        def evaluate(recording: Recording) -> TraceDeviation | None:
             late = recording.late > factor * _LATENESS
             # If the steps were sent late, do not replay the trace on refjs with small timing variations. Small
             # variations cannot explain a late run, and the extra replays would delay the other running traces.
-            finding = _compare_slowed_trace(self._target, trace, speed, recording, jitter=not late)
-            return finding and finding._replace(inconclusive=late)
+            deviation = _compare_slowed_trace(self._target, trace, speed, recording, jitter=not late)
+            return deviation and deviation._replace(inconclusive=late)
 
         return _OnSchedule(scale_trace_times(trace, factor), prefix), evaluate
 
@@ -439,7 +439,7 @@ class Interrupted(Comparison):
         self._next[prefix] = trace, speed
         return prefix
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         target = self._target
         chosen = {prefix: self._next.pop(prefix) for prefix in self._choose_next_batch()}
         batch = {prefix: (trace, max(speed, FAST)) for prefix, (trace, speed) in chosen.items()}
@@ -505,10 +505,10 @@ class _WithUntimed(Comparison):
             self._untimed = InSteps(self._target, InSteps.at_once, _FEWEST)
         return self._MARK + self._untimed.begin(trace, speed, on_control=on_control)
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         restarts = isinstance(self._slow, Interrupted)
         if self._untimed is not None and self._untimed.has_running_trace():
-            ended = {self._MARK + name: finding for name, finding in self._untimed.turn().items()}
+            ended = {self._MARK + name: deviation for name, deviation in self._untimed.turn().items()}
             return ended if restarts else {**ended, **self._slow.turn()}
         if restarts:  # The streams must be deleted before the server restarts.
             self._close_untimed_comparison()

@@ -41,7 +41,7 @@ from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.results import Results
 from refjs.conform.running.run import Outcome, Report, Verdict
 from refjs.conform.running.selection import Selection
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
 from refjs.search.processes import GRACE_SECONDS, Exited, Processes
@@ -99,7 +99,7 @@ class Hunt:
     """The findings so far."""
     passed: set[str] = field(default_factory=set)
     """The response fields whose differences the searches looked past."""
-    differences: list[Finding] = field(default_factory=list)
+    differences: list[TraceDeviation] = field(default_factory=list)
     """Every confirmed difference in a trace, before known bugs are recognised and the others are grouped."""
     played: int = 0
     random: int = 0
@@ -350,12 +350,13 @@ class Hunt:
             case Untried():
                 notes = self.results.doubts if message.is_doubt else self.results.untried
                 notes += [] if message.text in notes else [message.text]
-            case Caught(need, finding, case, minimal):
-                self.differences.append(finding)
-                self._caught.setdefault(connection, []).append(finding.trace)
+            case Caught(need, deviation, case, minimal):
+                self.differences.append(deviation)
+                self._caught.setdefault(connection, []).append(deviation.trace)
                 with catch_and_record_errors(self.results.errors, "describing a difference"):
                     self._record_difference(
-                        finding, failures.failures_from_trace_finding(finding, case, needs=need.value, minimal=minimal)
+                        deviation,
+                        failures.failures_from_trace_deviation(deviation, case, needs=need.value, minimal=minimal),
                     )
             case Deviation():
                 self._record_failures([message])
@@ -374,8 +375,8 @@ class Hunt:
             self._of_traces += found
             self._regroup_and_report_findings()
 
-    def _record_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
-        bug = find_known_difference(finding) if found[0].minimal and not self.control else None
+    def _record_difference(self, deviation: TraceDeviation, found: Sequence[Deviation]) -> None:
+        bug = find_known_difference(deviation) if found[0].minimal and not self.control else None
         if bug is None:
             self._record_failures(found)
             return
@@ -412,8 +413,8 @@ class Hunt:
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")
 
 
-def _extract_news(message: Message) -> Finding | Trace | None:
+def _extract_news(message: Message) -> TraceDeviation | Trace | None:
     """Return the shrunk difference or the crash in a message, which the other searches need not examine again."""
     if isinstance(message, Caught) and message.minimal:
-        return message.finding._replace(ours={}, theirs={}, later=())
+        return message.deviation._replace(ours={}, theirs={}, later=())
     return message.trace if isinstance(message, Fatal) else None

@@ -17,7 +17,7 @@ import msgspec
 
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 
 FILE: Final = Path(__file__).with_suffix(".jsonl")
@@ -62,9 +62,9 @@ def load_known_differences() -> Sequence[KnownDifference]:
     return _DECODER.decode_lines(FILE.read_bytes())
 
 
-def find_known_difference(finding: Finding) -> KnownDifference | None:
-    """Return the stored difference that has the trace of ``finding`` and each of its symptoms, or None."""
-    steps, symptoms = _outline_trace(finding.trace, [finding.mismatch, *finding.later])
+def find_known_difference(deviation: TraceDeviation) -> KnownDifference | None:
+    """Return the stored difference that has the trace of ``deviation`` and each of its symptoms, or None."""
+    steps, symptoms = _outline_trace(deviation.trace, [deviation.mismatch, *deviation.later])
     return next((each for known, each in _index_by_steps().get(steps, ()) if symptoms <= known), None)
 
 

@@ -25,7 +25,7 @@ from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.replication import Fault, list_faults
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.trace import MARK, SERVERS, Disrupt, Operate, Request, Trace
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
@@ -53,7 +53,7 @@ _CREATES: Final = re.compile(
     r"\$JS\.API\.(?:STREAM\.(?:CREATE|RESTORE)|CONSUMER(?:\.DURABLE)?\.CREATE)\.(%\w+)\.?(\w*)"
 )
 
-Compare: TypeAlias = Callable[[Trace, Observations, Recording], Finding | None]
+Compare: TypeAlias = Callable[[Trace, Observations, Recording], TraceDeviation | None]
 """A function that compares the expected replies to a trace with a recording."""
 _Work: TypeAlias = Callable[[Operator], None]
 
@@ -281,7 +281,7 @@ class OnClusters(Comparison):
         )
         return self._queue[-1].prefix
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         # The plays that confirm or shrink a difference go first.
         queue, self._queue = sorted(self._queue, key=lambda each: each.speed == FAST), []
         for play in queue:

@@ -41,7 +41,7 @@ from refjs.conform.running.run import Outcome, Verdict, issue_token, probe_versi
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.differences import skippable_mismatch_field
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.core.types.profile import profile
 from refjs.search.confirmation import Counts, Side
 from refjs.support import vocabulary
@@ -210,11 +210,14 @@ def _replay_on_cluster(test: Mapping[str, Any], target: Target) -> Attempt:
     traces, attempts = _decode_traces(test), list[Attempt]()
 
     def play() -> Task[None]:
-        for finding in (yield Batch(traces if traces[1:] else traces * _COPIES, SLOWER)):
-            views = [] if finding is None else [finding._replace(mismatch=each) for each in finding.later]
+        for deviation in (yield Batch(traces if traces[1:] else traces * _COPIES, SLOWER)):
+            views = [] if deviation is None else [deviation._replace(mismatch=each) for each in deviation.later]
             case = Case("", "", (), traces[0])
             found = [
-                one for each in (finding, *views) if each for one in failures.failures_from_trace_finding(each, case)
+                one
+                for each in (deviation, *views)
+                if each
+                for one in failures.failures_from_trace_deviation(each, case)
             ]
             attempts.append(_classify_reproduction_result(test, found, is_complete=test["symptom"][1] == "crash"))
 
@@ -247,12 +250,12 @@ def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None
                     return Attempt(Result.UNDECIDED, f"This reproduction configures the server. {reason}")
         if need is Need.RESTARTS:
             target = target._replace(factors=RESTARTING)
-        error, finding = "", None
+        error, deviation = "", None
         try:
             if test["symptom"][1] == "crash":
                 play_ignoring_differences(target, traces)
             else:
-                finding = _replay_skipping_earlier_diffs(target, played, need, test)
+                deviation = _replay_skipping_earlier_diffs(target, played, need, test)
         except TargetError as failed:
             error = str(failed)
         if not is_accepting_connections(address):
@@ -260,22 +263,22 @@ def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None
             return Attempt(Result.SHOWN, f"The server crashed or hung. {error}".strip(), log)
     if error:
         return Attempt(Result.UNDECIDED, error)
-    if finding is None:
+    if deviation is None:
         return _CORRECT
-    if finding.inconclusive:
+    if deviation.inconclusive:
         return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")
     return _classify_reproduction_result(
-        test, failures.failures_from_trace_finding(finding, Case("", "", (), played)), is_complete=False
+        test, failures.failures_from_trace_deviation(deviation, Case("", "", (), played)), is_complete=False
     )
 
 
 def _replay_skipping_earlier_diffs(
     target: Target, played: trace.Trace, need: Need, test: Mapping[str, Any]
-) -> Finding | None:
+) -> TraceDeviation | None:
     """Play a trace, and play it again without each field that differs before the reproduction's own difference."""
-    while (finding := next(_confirm_at_two_speeds(target, played, need), None)) is not None:
-        field = skippable_mismatch_field(finding.mismatch)
-        found = failures.failures_from_trace_finding(finding, Case("", "", (), played))
+    while (deviation := next(_confirm_at_two_speeds(target, played, need), None)) is not None:
+        field = skippable_mismatch_field(deviation.mismatch)
+        found = failures.failures_from_trace_deviation(deviation, Case("", "", (), played))
         if (
             not field
             or field in target.passed
@@ -283,12 +286,12 @@ def _replay_skipping_earlier_diffs(
         ):
             break
         target = target._replace(passed=(*target.passed, field))
-    return finding
+    return deviation
 
 
-def _confirm_at_two_speeds(target: Target, played: trace.Trace, need: Need) -> Iterator[Finding]:
+def _confirm_at_two_speeds(target: Target, played: trace.Trace, need: Need) -> Iterator[TraceDeviation]:
     """Play a trace at two speeds, and yield its difference from refjs if both runs have one."""
-    results: list[Finding | None] = []
+    results: list[TraceDeviation | None] = []
 
     def task() -> Task[None]:
         results.append((yield from confirm_difference(played, (SLOWER, SLOWEST))))

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
 
 from refjs.conform.hunting.symptoms import Signature, difference_signature, features_of_steps, has_symptom
 from refjs.conform.traces.control import has_candidate_behaviour
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.search.loop import Loop
 
@@ -40,10 +40,10 @@ class Batch(NamedTuple):
     """Whether the task receives the candidate's and then the control's difference from refjs, for each trace."""
 
 
-Contrast: TypeAlias = Callable[[Finding | None, Finding | None], Finding | None]
+Contrast: TypeAlias = Callable[[TraceDeviation | None, TraceDeviation | None], TraceDeviation | None]
 """A function that compares a play on the candidate with one on the control."""
 _Result = TypeVar("_Result")
-Task: TypeAlias = Generator[Batch, Sequence[Finding | None], _Result]
+Task: TypeAlias = Generator[Batch, Sequence[TraceDeviation | None], _Result]
 
 
 class Comparison(Protocol):
@@ -55,30 +55,30 @@ class Comparison(Protocol):
     def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
         """Start playing a trace, and return the key that identifies the trace in the results of ``turn()``."""
 
-    def turn(self) -> Mapping[str, Finding | None]:
+    def turn(self) -> Mapping[str, TraceDeviation | None]:
         """Let the running traces make progress for a short time, and return the result of each trace that ended."""
 
     def close(self) -> None:
         """Abort the running traces and delete their streams."""
 
 
-def confirm_difference(trace: Trace, speeds: Sequence[int]) -> Task[Finding | None]:
+def confirm_difference(trace: Trace, speeds: Sequence[int]) -> Task[TraceDeviation | None]:
     """Play ``trace`` once at each of the given speeds to confirm that the server differs from refjs.
 
     Returns None as soon as one run shows no difference. If every run differs from refjs, the difference from the last
     run is returned. The difference is marked inconclusive unless the last two runs differ from refjs in the same way.
     """
-    finding, symptoms = None, list[Signature]()
+    deviation, symptoms = None, list[Signature]()
     for speed in speeds:
-        (finding,) = yield Batch([trace], speed)
-        if finding is None:
+        (deviation,) = yield Batch([trace], speed)
+        if deviation is None:
             return None
-        symptoms.append(difference_signature(finding))
-    assert finding is not None
-    return finding if symptoms[-1] == symptoms[-2] else finding._replace(inconclusive=True)
+        symptoms.append(difference_signature(deviation))
+    assert deviation is not None
+    return deviation if symptoms[-1] == symptoms[-2] else deviation._replace(inconclusive=True)
 
 
-def play_until_on_time(trace: Trace, speed: int) -> Task[tuple[Finding | None, int]]:
+def play_until_on_time(trace: Trace, speed: int) -> Task[tuple[TraceDeviation | None, int]]:
     """Play ``trace``, and slow it down while a busy machine makes it inconclusive. Also return the last speed."""
     while True:
         (found,) = yield Batch([trace], speed)
@@ -87,7 +87,7 @@ def play_until_on_time(trace: Trace, speed: int) -> Task[tuple[Finding | None, i
         speed = max(speed + 1, SLOWER)
 
 
-def count_plays(trace: Trace, symptom: Signature, speed: int) -> Task[Finding | None]:
+def count_plays(trace: Trace, symptom: Signature, speed: int) -> Task[TraceDeviation | None]:
     """Play ``trace`` on both servers in separate rounds, and return its difference if the counts prove it.
 
     The difference is inconclusive if the machine is too busy to play the trace on time.
@@ -114,7 +114,7 @@ class _Play(NamedTuple):
 
 
 class _Outcome(NamedTuple):
-    finding: Finding | None = None
+    deviation: TraceDeviation | None = None
     is_skipped: bool = False
 
 
@@ -163,7 +163,7 @@ class Scheduler:
                 outcomes = yield [_Play(trace, batch.speed, side) for trace in batch.traces for side in self._sides]
                 # A play on one server proves nothing if the other one was skipped.
                 skipped = {at // sides for at, each in enumerate(outcomes) if each.is_skipped}
-                found = [None if at // sides in skipped else each.finding for at, each in enumerate(outcomes)]
+                found = [None if at // sides in skipped else each.deviation for at, each in enumerate(outcomes)]
                 if self.contrast is not None and not batch.is_separate:
                     found = list(map(self.contrast, found[::2], found[1::2]))
                 batch = task.send(found)
@@ -187,7 +187,7 @@ class Scheduler:
             return {self._skipped.pop(): _Outcome(is_skipped=True)}
         ended = self._comparison.turn()
         self.played += sum(not self._playing.pop(key).on_control for key in ended)
-        return {key: _Outcome(finding) for key, finding in ended.items()}
+        return {key: _Outcome(deviation) for key, deviation in ended.items()}
 
     def running(self) -> Sequence[Trace]:
         """Return the traces that have started and not ended."""

@@ -29,7 +29,7 @@ from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.running.selection import Selection
 from refjs.conform.running.shared_server import delete_own_streams
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, setups_of
 from refjs.core.types.profile import profile
@@ -92,7 +92,7 @@ class Caught(NamedTuple):
     """A message that reports a new difference and the case that showed it. ``minimal`` is set if it was shrunk."""
 
     need: Need
-    finding: Finding
+    deviation: TraceDeviation
     case: Case
     minimal: bool
 
@@ -160,7 +160,7 @@ def search(task: Search, out: Connection) -> None:
     The parent sends back the shrunk differences and the crashing traces of the other searches.
     """
 
-    def receive() -> Iterator[Finding | Trace]:
+    def receive() -> Iterator[TraceDeviation | Trace]:
         with suppress(EOFError, OSError):
             while out.poll():
                 yield out.recv()
@@ -177,7 +177,10 @@ class Searcher:
     """The state of one search. Every result is passed to ``send``, and the last one is always ``Done``."""
 
     def __init__(
-        self, task: Search, send: Callable[[Message], None], receive: Callable[[], Iterable[Finding | Trace]] = tuple
+        self,
+        task: Search,
+        send: Callable[[Message], None],
+        receive: Callable[[], Iterable[TraceDeviation | Trace]] = tuple,
     ) -> None:
         self._receive = receive
         self._task = task
@@ -257,7 +260,7 @@ class Searcher:
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = target.make_scheduler(task.need)
-        triage = Triage(scheduler, self._causes, self._send_finding_to_parent)
+        triage = Triage(scheduler, self._causes, self._send_deviation_to_parent)
         reserve = min(_RESERVE * task.seconds, max(_RESERVE_SECONDS, _RESERVE_IF_LONG * task.seconds))
         cases = takewhile(
             lambda _: not self._is_timed_out_or_orphaned(reserve), self._mix_random_and_generated_cases(server, drawn)
@@ -270,7 +273,7 @@ class Searcher:
                     scheduler.skip_similar_to_crash(each)
                     self._shrinker.skip_similar_culprits(each)
                 else:
-                    triage.record_other_search_finding(each)
+                    triage.record_other_search_deviation(each)
             self._shrinker.report_shrunk_traces()
             return self._is_timed_out_or_orphaned()
 
@@ -290,7 +293,7 @@ class Searcher:
             counts = {"played": scheduler.played, "examined": triage.examined, "random": triage.random}
             counts |= {"abandoned": scheduler.abandoned, "unconfirmed": triage.unconfirmed_count}
             self._done = self._done._replace(dropped=triage.dropped, **counts)  # type: ignore[arg-type]
-            triage.report_unshrunk_findings()
+            triage.report_unshrunk_deviations()
             self._shrinker.close()
             if task.need is Need.CLUSTER:  # The comparison owns the servers.
                 scheduler.close()
@@ -436,8 +439,8 @@ class Searcher:
                 selected = self._task.selection.select_generated_cases(iter(chosen))
                 self._generated += self._filter_and_report_unsupported_cases(server, selected)
 
-    def _send_finding_to_parent(self, cause: Cause, case: Case) -> None:
-        self._send(Caught(self._task.need, cause.finding, case, cause.minimal))
+    def _send_deviation_to_parent(self, cause: Cause, case: Case) -> None:
+        self._send(Caught(self._task.need, cause.deviation, case, cause.minimal))
 
     def _send_error_to_parent(self, error: Exception) -> None:
         self._errors += 1

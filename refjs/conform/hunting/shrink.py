@@ -28,7 +28,7 @@ from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.replication import add_counterparts, add_replicas
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import (
     REST,
     Connect,
@@ -77,10 +77,10 @@ class _Edit(NamedTuple):
     path: tuple[str, ...] = ()
 
 
-def shrink_finding_trace(
-    finding: Finding, *, slow_pace: Pace = Pace.ALL_AT_ONCE, has_control: bool = False
-) -> Task[Finding | None]:
-    """Return the finding with the smallest trace that still shows the same difference.
+def shrink_deviation_trace(
+    deviation: TraceDeviation, *, slow_pace: Pace = Pace.ALL_AT_ONCE, has_control: bool = False
+) -> Task[TraceDeviation | None]:
+    """Return the deviation with the smallest trace that still shows the same difference.
 
     Returns None if the difference cannot be reproduced. Whole steps are removed from the trace first, and then fields,
     headers and pauses are removed from the remaining steps.
@@ -89,28 +89,28 @@ def shrink_finding_trace(
     ``slow_pace`` applies to the others, because a round with a restart or an election takes seconds.
     With a control, the result is inconclusive if the machine is too busy.
     """
-    trace, symptom = finding.trace, difference_signature(finding)
+    trace, symptom = deviation.trace, difference_signature(deviation)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
     if needs_cluster(trace):
-        finding = yield from _remove_cluster_steps(finding)
+        deviation = yield from _remove_cluster_steps(deviation)
     elif steps and restart_or_timing_requirement(trace) is not Need.NOTHING:
         (plain,) = yield from _play_versions([Trace(steps=steps, end=trace.end)], UNTIMED, symptom)
         if has_symptom(plain, symptom):
             small = yield from _shrink_at_speed(plain, UNTIMED, Pace.SIZE_BY_SIZE)
             if found := (yield from _confirm_symptom(small, symptom, has_control=has_control)):
                 return found
-    is_slow = has_restarts(finding.trace) or needs_cluster(finding.trace)
-    small = yield from _shrink_at_speed(finding, URGENT, slow_pace if is_slow else Pace.SIZE_BY_SIZE)
+    is_slow = has_restarts(deviation.trace) or needs_cluster(deviation.trace)
+    small = yield from _shrink_at_speed(deviation, URGENT, slow_pace if is_slow else Pace.SIZE_BY_SIZE)
     return (yield from _confirm_symptom(small, symptom, has_control=has_control)) or (
         yield from _confirm_symptom(trace, symptom, has_control=has_control)
     )
 
 
-def _remove_cluster_steps(finding: Finding) -> Task[Finding]:
+def _remove_cluster_steps(deviation: TraceDeviation) -> Task[TraceDeviation]:
     """Try a trace without its slowest steps, and without those after the last cluster step before the difference."""
-    trace, symptom = finding.trace, difference_signature(finding)
+    trace, symptom = deviation.trace, difference_signature(deviation)
     lanes = [getattr(step, "lane", "") for step in trace.steps]
-    shown = lanes.index(finding.mismatch.lane) if finding.mismatch.lane in lanes else len(lanes)
+    shown = lanes.index(deviation.mismatch.lane) if deviation.mismatch.lane in lanes else len(lanes)
     operating = [index for index, step in enumerate(trace.steps) if isinstance(step, Operate | Disrupt)]
     cut = next((index for index in operating if index > shown), len(lanes))
     short = Trace(steps=trace.steps[:cut], end=trace.steps[cut - 1].at + _SETTLE)
@@ -123,31 +123,31 @@ def _remove_cluster_steps(finding: Finding) -> Task[Finding]:
             (found,) = yield from _play_versions([version], URGENT, symptom)
             if has_symptom(found, symptom):
                 return found
-    return finding
+    return deviation
 
 
-def _confirm_symptom(trace: Trace, symptom: Signature, *, has_control: bool) -> Task[Finding | None]:
+def _confirm_symptom(trace: Trace, symptom: Signature, *, has_control: bool) -> Task[TraceDeviation | None]:
     if has_control:
         return (yield from count_plays(trace, symptom, SLOWER))
     found = yield from confirm_difference(trace, (SLOWER, SLOWEST))
     return found if has_symptom(found, symptom) else None
 
 
-def _play_versions(traces: Sequence[Trace], speed: int, symptom: Signature) -> Task[Sequence[Finding | None]]:
+def _play_versions(traces: Sequence[Trace], speed: int, symptom: Signature) -> Task[Sequence[TraceDeviation | None]]:
     """Play versions of a trace. A difference from a control must repeat, or shrinking would drift towards a race."""
-    findings = list((yield Batch(traces, speed)))
-    shown = [at for at, each in enumerate(findings) if has_symptom(each, symptom) and each.counts is not None]
+    deviations = list((yield Batch(traces, speed)))
+    shown = [at for at, each in enumerate(deviations) if has_symptom(each, symptom) and each.counts is not None]
     if shown:
         for at, again in zip(shown, (yield Batch([traces[at] for at in shown], speed)), strict=True):
-            findings[at] = again
-    return findings
+            deviations[at] = again
+    return deviations
 
 
-def _shrink_at_speed(finding: Finding, speed: int, pace: Pace) -> Task[Trace]:
+def _shrink_at_speed(deviation: TraceDeviation, speed: int, pace: Pace) -> Task[Trace]:
     """Shrink a trace at ``speed``."""
-    small, symptom = finding, difference_signature(finding)
+    small, symptom = deviation, difference_signature(deviation)
 
-    def play_without(failing: Finding, removals: list[list[_Edit]]) -> Task[list[Finding | None]]:
+    def play_without(failing: TraceDeviation, removals: list[list[_Edit]]) -> Task[list[TraceDeviation | None]]:
         size, versions = _measure_trace(failing.trace), [_apply_edits(failing.trace, each) for each in removals]
         smaller = {at: each for at, each in enumerate(versions) if _measure_trace(each) < size}
         found = dict(zip(smaller, (yield from _play_versions([*smaller.values()], speed, symptom)), strict=True))
@@ -155,11 +155,11 @@ def _shrink_at_speed(finding: Finding, speed: int, pace: Pace) -> Task[Trace]:
 
     idle = [
         _Edit(index, _STEP)
-        for index, step in enumerate(finding.trace.steps)
-        if is_read_only_or_refused(step, finding) and getattr(step, "lane", "") != finding.mismatch.lane
+        for index, step in enumerate(deviation.trace.steps)
+        if is_read_only_or_refused(step, deviation) and getattr(step, "lane", "") != deviation.mismatch.lane
     ]
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
-        small = (yield from play_without(finding, [idle]))[0] or small
+        small = (yield from play_without(deviation, [idle]))[0] or small
     for list_edits in (_list_step_removals, _list_simplifying_edits):
         small = yield from shrink_failure(small, list_edits, play_without, pace)
     return small.trace
@@ -172,21 +172,21 @@ def shrink_while_failing(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
     """
     failing: list[Trace] = []
 
-    def finding(candidate: Trace) -> Finding:
-        return Finding(candidate, Mismatch("-ERR", "", None, None), {}, {})
+    def deviation(candidate: Trace) -> TraceDeviation:
+        return TraceDeviation(candidate, Mismatch("-ERR", "", None, None), {}, {})
 
-    def play(candidate: Trace) -> Finding | None:
+    def play(candidate: Trace) -> TraceDeviation | None:
         if candidate not in failing and candidate.steps and fails(candidate):
             failing.append(candidate)
-        return finding(candidate) if candidate in failing else None
+        return deviation(candidate) if candidate in failing else None
 
-    task = shrink_finding_trace(finding(trace), slow_pace=Pace.SIZE_BY_SIZE)
+    task = shrink_deviation_trace(deviation(trace), slow_pace=Pace.SIZE_BY_SIZE)
     try:
         batch = next(task)
         while True:
             batch = task.send([play(each) for each in batch.traces])
     except StopIteration as stop:
-        found: Finding | None = stop.value
+        found: TraceDeviation | None = stop.value
         return trace if found is None else found.trace
 
 
@@ -194,16 +194,16 @@ def _measure_trace(trace: Trace) -> tuple[int, int, int]:
     return len(trace.steps), sum(len(msgspec.json.encode(step)) for step in trace.steps), trace.end
 
 
-def _list_step_removals(finding: Finding) -> list[_Edit]:
+def _list_step_removals(deviation: TraceDeviation) -> list[_Edit]:
     """Return the removal of each step. Set-ups are removed only all together, because each depends on the last."""
-    steps = finding.trace.steps
+    steps = deviation.trace.steps
     edits = [_Edit(index, _STEP) for index in reversed(range(len(steps))) if not is_server_config_step(steps[index])]
-    has_spare_setups = setups_of(finding.trace) and not any(step.account for step in steps)
+    has_spare_setups = setups_of(deviation.trace) and not any(step.account for step in steps)
     return [*edits, _Edit(-1, _SETUPS)] if has_spare_setups else edits
 
 
-def _list_simplifying_edits(finding: Finding) -> list[_Edit]:
-    return list(_generate_simplifying_edits(finding.trace))
+def _list_simplifying_edits(deviation: TraceDeviation) -> list[_Edit]:
+    return list(_generate_simplifying_edits(deviation.trace))
 
 
 def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:

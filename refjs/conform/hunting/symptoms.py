@@ -15,7 +15,7 @@ from refjs.conform.language.endpoint import PUBLISH, api_endpoint_of_subject
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.player import is_answered_immediately
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import REST, Ack, Connect, Disrupt, Operate, Request, Restart, Step, Subscribe, Trace
 
 _ANSWERED: Final = 300
@@ -38,10 +38,10 @@ class Signature(NamedTuple):
     change: str
 
 
-def difference_signature(finding: Finding) -> Signature:
+def difference_signature(deviation: TraceDeviation) -> Signature:
     """Return the signature of a difference, which does not depend on specific names or numbers."""
-    mismatch = finding.mismatch
-    step = find_step_by_lane(finding.trace, mismatch.lane)
+    mismatch = deviation.mismatch
+    step = find_step_by_lane(deviation.trace, mismatch.lane)
     request = "-ERR" if step is None else short_step_name(step)
     location = _NUMBER.sub("", mismatch.place)
     # Ignore the exact endpoint, because many different responses include the same configuration object.
@@ -50,51 +50,51 @@ def difference_signature(finding: Finding) -> Signature:
     return Signature(request, location, _describe_diff_without_numbers(mismatch.ours, mismatch.theirs))
 
 
-def has_symptom(finding: Finding | None, symptom: Signature) -> TypeGuard[Finding]:
-    """Return whether ``finding`` is a conclusive difference with the signature ``symptom``."""
-    return finding is not None and not finding.inconclusive and difference_signature(finding) == symptom
+def has_symptom(deviation: TraceDeviation | None, symptom: Signature) -> TypeGuard[TraceDeviation]:
+    """Return whether ``deviation`` is a conclusive difference with the signature ``symptom``."""
+    return deviation is not None and not deviation.inconclusive and difference_signature(deviation) == symptom
 
 
-def truncate_after_difference(finding: Finding) -> Finding:
-    """Truncate a finding's trace after the request that differed, if that request gets an immediate response."""
-    steps, step = finding.trace.steps, find_step_by_lane(finding.trace, finding.mismatch.lane)
+def truncate_after_difference(deviation: TraceDeviation) -> TraceDeviation:
+    """Truncate a deviation's trace after the request that differed, if that request gets an immediate response."""
+    steps, step = deviation.trace.steps, find_step_by_lane(deviation.trace, deviation.mismatch.lane)
     if isinstance(step, Operate | Disrupt):
-        return finding._replace(trace=Trace(steps=steps[: steps.index(step) + 1], end=step.at + _ANSWERED))
+        return deviation._replace(trace=Trace(steps=steps[: steps.index(step) + 1], end=step.at + _ANSWERED))
     if not isinstance(step, Request) or not (
         is_answered_immediately(step.subject) or short_step_name(step) in {PUBLISH, _DIRECT_GET}
     ):
-        return finding
+        return deviation
     if step.lane.endswith("$FI"):  # The replies to a fast batch can go to an earlier message of the batch.
-        return finding
+        return deviation
     steps = steps[: steps.index(step) + 1]
-    return finding._replace(trace=Trace(steps=steps, end=min(finding.trace.end, step.at + _ANSWERED)))
+    return deviation._replace(trace=Trace(steps=steps, end=min(deviation.trace.end, step.at + _ANSWERED)))
 
 
-def split_into_differences(finding: Finding) -> Iterator[Finding]:
-    """Yield a finding's first difference, and each later one for as long as the servers' states must still agree.
+def split_into_differences(deviation: TraceDeviation) -> Iterator[TraceDeviation]:
+    """Yield a deviation's first difference, and each later one for as long as the servers' states must still agree.
 
     The trace of a later difference lacks the steps that differed before it. Those steps changed nothing.
     """
-    yield finding
-    steps, symptoms = list(finding.trace.steps), {difference_signature(finding)}
-    for earlier, mismatch in pairwise((finding.mismatch, *finding.later)):
-        step = find_step_by_lane(finding.trace, earlier.lane)
+    yield deviation
+    steps, symptoms = list(deviation.trace.steps), {difference_signature(deviation)}
+    for earlier, mismatch in pairwise((deviation.mismatch, *deviation.later)):
+        step = find_step_by_lane(deviation.trace, earlier.lane)
         # If a step that waits for the server to settle differs, the two servers are no longer in the same state.
         is_of_state = _STATE.search(earlier.place) or earlier.lane.startswith(REST)
-        if step is None or not is_read_only_or_refused(step, finding) or is_of_state:
+        if step is None or not is_read_only_or_refused(step, deviation) or is_of_state:
             return
         steps.remove(step)
-        later = finding._replace(trace=Trace(steps=list(steps), end=finding.trace.end), mismatch=mismatch, later=())
+        later = deviation._replace(trace=Trace(steps=list(steps), end=deviation.trace.end), mismatch=mismatch, later=())
         if difference_signature(later) not in symptoms:
             symptoms.add(difference_signature(later))
             yield later
 
 
-def is_read_only_or_refused(step: Step, finding: Finding) -> bool:
+def is_read_only_or_refused(step: Step, deviation: TraceDeviation) -> bool:
     """Return whether a step only reads, or is a request that both servers refused."""
     if not isinstance(step, Request):
         return False
-    replies = (lanes.get(step.lane) or [None] for lanes in (finding.ours, finding.theirs))
+    replies = (lanes.get(step.lane) or [None] for lanes in (deviation.ours, deviation.theirs))
     return short_step_name(step).endswith(_READS) or all("error" in json_body_of(each[0]) for each in replies)
 
 

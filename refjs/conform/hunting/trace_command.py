@@ -19,14 +19,14 @@ from refjs.conform.flags import SERVER_EXIT_CODES, START_HELP
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
 from refjs.conform.hunting.campaign import Campaign, CampaignState, Source
-from refjs.conform.hunting.check import shrink_findings
+from refjs.conform.hunting.check import shrink_deviations
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.known_differences import find_known_difference
 from refjs.conform.language.limits import MAX_SEED, bounded_int_parser
 from refjs.conform.owned import OwnedServer
 from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.traces import trace
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import TraceError, has_restarts
 from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
@@ -113,15 +113,15 @@ def run(args: argparse.Namespace, console: Console) -> int:
                 server = stack.enter_context(OwnedServer(args.start, args.url))
                 target = target._replace(url=server.target).with_owned_server(server)
             campaign.run(target, count, progress, search.budget)
-            found = _shortest_finding_per_symptom(campaign.findings)
+            found = _shortest_deviation_per_symptom(campaign.deviations)
             if found and not args.no_shrink and args.file is None:
                 progress.update(description="Shrinking the differences")
-                found[:_SHRUNK] = shrink_findings(target, found[:_SHRUNK])
-        found = found or _shortest_finding_per_symptom(campaign.findings)
-        return _report_findings(args, console, campaign.state, found, search)
+                found[:_SHRUNK] = shrink_deviations(target, found[:_SHRUNK])
+        found = found or _shortest_deviation_per_symptom(campaign.deviations)
+        return _report_deviations(args, console, campaign.state, found, search)
 
 
-def _judge_traces(state: CampaignState, found: Sequence[Finding], search: SearchRun) -> Verdict:
+def _judge_traces(state: CampaignState, found: Sequence[TraceDeviation], search: SearchRun) -> Verdict:
     traces = format_count_with_noun(state.played - len(state.doubtful), "trace")
     if state.different:
         kinds = ", ".join(each.mismatch.kind for each in found[:_SHRUNK])
@@ -154,21 +154,21 @@ def _build_trace_source_from_args(args: argparse.Namespace) -> tuple[Source, int
     return partial(random_trace, args.seed, fixed=fixed), count
 
 
-def _shortest_finding_per_symptom(findings: Sequence[Finding]) -> list[Finding]:
-    """Return the finding with the shortest trace for each kind of difference, the most frequent kind first."""
-    count = Counter(finding.mismatch.kind for finding in findings)
-    smallest: dict[str, Finding] = {}
-    for finding in sorted(findings, key=lambda found: len(found.trace.steps)):
-        smallest.setdefault(finding.mismatch.kind, finding)
+def _shortest_deviation_per_symptom(deviations: Sequence[TraceDeviation]) -> list[TraceDeviation]:
+    """Return the deviation with the shortest trace for each kind of difference, the most frequent kind first."""
+    count = Counter(deviation.mismatch.kind for deviation in deviations)
+    smallest: dict[str, TraceDeviation] = {}
+    for deviation in sorted(deviations, key=lambda found: len(found.trace.steps)):
+        smallest.setdefault(deviation.mismatch.kind, deviation)
     return [smallest[kind] for kind, _ in count.most_common()]
 
 
-def _report_findings(
-    args: argparse.Namespace, console: Console, state: CampaignState, found: Sequence[Finding], search: SearchRun
+def _report_deviations(
+    args: argparse.Namespace, console: Console, state: CampaignState, found: Sequence[TraceDeviation], search: SearchRun
 ) -> Exit:
     verdict, secrets = _judge_traces(state, found, search), Secrets.from_target(args.url, args.start)
-    for finding in found:
-        lines = secrets.redact(describe_finding(finding)).split("\n")
+    for deviation in found:
+        lines = secrets.redact(describe_deviation(deviation)).split("\n")
         console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
     verdict._replace(headline=secrets.redact(verdict.headline)).print_headline(stderr=console.stderr)
     console.print(f"Traces: {state}.", soft_wrap=True)
@@ -189,20 +189,20 @@ def _report_findings(
     return Exit.TRACES_INTERRUPTED
 
 
-def describe_finding(finding: Finding) -> str:
-    """Describe the first difference in a finding, and include the trace as JSON that can be saved and replayed."""
-    lane, location, ours, theirs = finding.mismatch
-    known = find_known_difference(finding)
+def describe_deviation(deviation: TraceDeviation) -> str:
+    """Describe the first difference in a deviation, and include the trace as JSON that can be saved and replayed."""
+    lane, location, ours, theirs = deviation.mismatch
+    known = find_known_difference(deviation)
     return "\n".join(
         [
             "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --server URL):",
-            trace.encode(finding.trace).rstrip(),
+            trace.encode(deviation.trace).rstrip(),
             f"First difference, on lane {lane}{location and f' at {location}'}:",
             f"  refjs:  {json.dumps(ours)}",
             f"  server: {json.dumps(theirs)}",
             "All messages on that lane:",
-            f"  refjs:  {json.dumps(finding.ours.get(lane, []))}",
-            f"  server: {json.dumps(finding.theirs.get(lane, []))}",
+            f"  refjs:  {json.dumps(deviation.ours.get(lane, []))}",
+            f"  server: {json.dumps(deviation.theirs.get(lane, []))}",
             *([] if known is None else [f"This is a known difference: {known.describe()}"]),
         ]
     )

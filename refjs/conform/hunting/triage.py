@@ -24,7 +24,7 @@ from refjs.conform.hunting.scheduler import (
     count_plays,
     play_until_on_time,
 )
-from refjs.conform.hunting.shrink import shrink_finding_trace
+from refjs.conform.hunting.shrink import shrink_deviation_trace
 from refjs.conform.hunting.symptoms import (
     Signature,
     difference_signature,
@@ -34,7 +34,7 @@ from refjs.conform.hunting.symptoms import (
     truncate_after_difference,
 )
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
 from refjs.search.shrinking import Pace
@@ -63,14 +63,14 @@ class _Difference(NamedTuple):
     """A difference, the features of its trace, and the number of times that its case may still be played."""
 
     case: Case
-    finding: Finding
+    deviation: TraceDeviation
     parts: frozenset[str]
     turns: int
 
     @property
     def steps(self) -> int:
         """The length of the trace."""
-        return len(self.finding.trace.steps)
+        return len(self.deviation.trace.steps)
 
 
 @final
@@ -87,7 +87,7 @@ class _Group:
     @property
     def is_fix(self) -> bool:
         """Whether the confirmed difference is one in which the candidate is probably right."""
-        counts = self.confirmed and self.confirmed.finding.counts
+        counts = self.confirmed and self.confirmed.deviation.counts
         return counts is not None and counts.is_fix
 
 
@@ -124,22 +124,22 @@ class Triage:
         self.examined, self.random = self.examined + 1, self.random + (not case.name)
 
     def _play_and_examine_trace(self, case: Case, trace: Trace, turns: int) -> Task[None]:
-        finding, _ = yield from play_until_on_time(trace, FAST)
-        if finding is None or finding.inconclusive:
-            self.dropped[Dropped.BUSY] += finding is not None
+        deviation, _ = yield from play_until_on_time(trace, FAST)
+        if deviation is None or deviation.inconclusive:
+            self.dropped[Dropped.BUSY] += deviation is not None
             return
-        for each in split_into_differences(finding):
-            self._match_cause_or_queue_finding(case, each, turns - 1 if each is finding else 0)
+        for each in split_into_differences(deviation):
+            self._match_cause_or_queue_deviation(case, each, turns - 1 if each is deviation else 0)
 
-    def _match_cause_or_queue_finding(self, case: Case, finding: Finding, turns: int) -> None:
+    def _match_cause_or_queue_deviation(self, case: Case, deviation: TraceDeviation, turns: int) -> None:
         difference = _Difference(
-            case, finding, features_of_steps(truncate_after_difference(finding).trace.steps), turns
+            case, deviation, features_of_steps(truncate_after_difference(deviation).trace.steps), turns
         )
-        symptom = difference_signature(finding)
-        cause = self._causes.match_and_count_cause(truncate_after_difference(finding))
+        symptom = difference_signature(deviation)
+        cause = self._causes.match_and_count_cause(truncate_after_difference(deviation))
         if cause is not None:
             self._replay_without_cause(difference, cause)
-        elif self._causes.is_symptom_limit_reached(finding):
+        elif self._causes.is_symptom_limit_reached(deviation):
             self._causes.unexamined += 1
         else:
             group = self._groups.setdefault((symptom, case.rules[:1]), _Group(symptom))
@@ -147,7 +147,7 @@ class Triage:
             self._confirm_shortest_in_group(group)
 
     def _replay_without_cause(self, difference: _Difference, cause: Cause) -> None:
-        trace = trace_avoiding_known_bug(difference.finding, cause) if difference.turns else None
+        trace = trace_avoiding_known_bug(difference.deviation, cause) if difference.turns else None
         if trace is not None:
             self._scheduler.add_task(self._play_and_examine_trace(difference.case, trace, difference.turns))
 
@@ -159,22 +159,24 @@ class Triage:
 
     def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
-        trace = difference.finding.trace if difference.turns else truncate_after_difference(difference.finding).trace
+        trace = (
+            difference.deviation.trace if difference.turns else truncate_after_difference(difference.deviation).trace
+        )
         if not self._has_control:
-            finding = yield from confirm_difference(trace, (SLOWER, SLOWEST))
+            deviation = yield from confirm_difference(trace, (SLOWER, SLOWEST))
         else:
-            finding = yield from count_plays(trace, group.symptom, URGENT)
+            deviation = yield from count_plays(trace, group.symptom, URGENT)
         group.confirming = False
-        if self._has_control and finding is not None and finding.inconclusive:
+        if self._has_control and deviation is not None and deviation.inconclusive:
             self.dropped[Dropped.BUSY] += 1
-        elif not has_symptom(finding, group.symptom):
+        elif not has_symptom(deviation, group.symptom):
             self.dropped[
-                Dropped.CHANCE if self._has_control else Dropped.GONE if finding is None else Dropped.CHANGED
+                Dropped.CHANCE if self._has_control else Dropped.GONE if deviation is None else Dropped.CHANGED
             ] += 1
         else:
-            cause = self._causes.match_and_count_cause(truncate_after_difference(finding))
+            cause = self._causes.match_and_count_cause(truncate_after_difference(deviation))
             if cause is None:
-                group.confirmed = difference._replace(finding=finding)
+                group.confirmed = difference._replace(deviation=deviation)
             else:
                 self._replay_without_cause(difference, cause)
         self._confirm_shortest_in_group(group)
@@ -192,14 +194,14 @@ class Triage:
                 self._scheduler.add_task(self._shrink_difference(group, group.confirmed))
 
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
-        finding = truncate_after_difference(difference.finding)
+        deviation = truncate_after_difference(difference.deviation)
         pace = Pace.SIZE_BY_SIZE if group.is_fix else Pace.ALL_AT_ONCE  # The latter is quicker, but uses more CPU time.
-        found = yield from shrink_finding_trace(finding, slow_pace=pace, has_control=self._has_control)
+        found = yield from shrink_deviation_trace(deviation, slow_pace=pace, has_control=self._has_control)
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None
         if found is not None and found.inconclusive:  # A busy machine does not undo the confirmation.
-            cause = self._record_and_report_cause(difference.case, finding, minimal=False)
+            cause = self._record_and_report_cause(difference.case, deviation, minimal=False)
         else:
             cause = found and self._record_and_report_cause(difference.case, found, minimal=True)
         if cause is not None:
@@ -208,20 +210,20 @@ class Triage:
         self._confirm_shortest_in_group(group)
         self._start_pending_shrinks()
 
-    def _record_and_report_cause(self, case: Case, found: Finding, *, minimal: bool) -> Cause | None:
+    def _record_and_report_cause(self, case: Case, found: TraceDeviation, *, minimal: bool) -> Cause | None:
         cause = self._causes.add_if_new(found, minimal=minimal)
         if cause is not None:
             self._report(cause, case)
         return cause
 
-    def record_other_search_finding(self, finding: Finding) -> None:
+    def record_other_search_deviation(self, deviation: TraceDeviation) -> None:
         """Spend no more time on the repetitions of a difference that another search has reported."""
-        self._drop_explained_differences(self._causes.record_other_search_finding(finding))
+        self._drop_explained_differences(self._causes.record_other_search_deviation(deviation))
         self._start_pending_shrinks()
 
     def _drop_explained_differences(self, cause: Cause) -> None:
         """Remove the waiting differences that a new cause explains, or all of them if its symptom is exhausted."""
-        is_exhausted = self._causes.is_symptom_limit_reached(cause.finding)
+        is_exhausted = self._causes.is_symptom_limit_reached(cause.deviation)
         for group in [each for each in self._groups.values() if each.symptom == cause.symptom]:
             confirmed = [] if group.confirmed is None else [group.confirmed]
             for difference in group.seen + confirmed:
@@ -235,14 +237,14 @@ class Triage:
                 group.confirmed = None
             self._confirm_shortest_in_group(group)
 
-    def report_unshrunk_findings(self) -> None:
+    def report_unshrunk_deviations(self) -> None:
         """Report the confirmed differences that there was no time to shrink, beginning with the shortest."""
         confirmed = [group.confirmed for group in self._groups.values() if group.confirmed is not None]
         for difference in sorted(confirmed, key=lambda each: each.steps):
-            if self._causes.is_symptom_limit_reached(difference.finding):
+            if self._causes.is_symptom_limit_reached(difference.deviation):
                 self._causes.unexamined += 1
             else:
                 self._record_and_report_cause(
-                    difference.case, truncate_after_difference(difference.finding), minimal=False
+                    difference.case, truncate_after_difference(difference.deviation), minimal=False
                 )
         self._causes.unexamined += sum(len(each.seen) for each in self._groups.values() if each.confirmed is not None)

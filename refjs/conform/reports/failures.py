@@ -31,7 +31,7 @@ from refjs.conform.reports.vector_steps import as_trace_steps, trace_steps_up_to
 from refjs.conform.running.interpreter import CLOSED, NOTHING_RECEIVED, Failure, step_index_from_location
 from refjs.conform.running.run import Outcome, Report
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import MARK, Step, Trace, has_restarts
 from refjs.support.frames import encode_utf8_lossless, parse_headers, parse_status
 
@@ -172,14 +172,14 @@ def _replace_run_prefix_with_placeholder(value: Json, token: str) -> Json:
 # -------------------------------------------------------------------------------------------------------- traces
 
 
-def failures_from_trace_finding(
-    finding: Finding, case: Case, *, needs: str = "", minimal: bool = True
+def failures_from_trace_deviation(
+    deviation: TraceDeviation, case: Case, *, needs: str = "", minimal: bool = True
 ) -> list[Deviation]:
     """Return the differences in the first message of a trace that differs from the reference."""
-    if finding.counts is not None and finding.counts.is_fix:  # The failure is the control's.
-        swapped = finding.mismatch._replace(ours=finding.mismatch.theirs, theirs=finding.mismatch.ours)
-        finding = finding._replace(mismatch=swapped, ours=finding.theirs, theirs=finding.ours)
-    trace, mismatch = finding.trace, finding.mismatch
+    if deviation.counts is not None and deviation.counts.is_fix:  # The failure is the control's.
+        swapped = deviation.mismatch._replace(ours=deviation.mismatch.theirs, theirs=deviation.mismatch.ours)
+        deviation = deviation._replace(mismatch=swapped, ours=deviation.theirs, theirs=deviation.ours)
+    trace, mismatch = deviation.trace, deviation.mismatch
     common = Deviation(
         rules=case.rules,
         title=case.title,
@@ -191,9 +191,9 @@ def failures_from_trace_finding(
         place=mismatch.place,
         expected=mismatch.ours,
         came=mismatch.theirs,
-        reference=finding.ours.get(mismatch.lane, []),
-        answer=finding.theirs.get(mismatch.lane, []),
-        counts=finding.counts,
+        reference=deviation.ours.get(mismatch.lane, []),
+        answer=deviation.theirs.get(mismatch.lane, []),
+        counts=deviation.counts,
         needs=needs,
     )
     found = list(_split_failure_by_message_field(common))

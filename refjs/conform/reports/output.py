@@ -54,18 +54,18 @@ def add_report_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that ``print_summary_and_write_files`` reads."""
     add = parser.add_argument_group("what counts as a failure").add_argument
     add("--baseline", type=Path, metavar="FILE", help=baseline.HELP)
-    add("--write-baseline", type=Path, metavar="FILE", help="write the deviations found as a baseline")
+    add("--write-baseline", type=Path, metavar="FILE", help="write the findings as a baseline")
     add("--strict", action="store_true", help=_STRICT_HELP)
     reports = parser.add_argument_group("reports")
-    verbose = "print every deviation in full, and list each skipped or excused vector with the reason"
+    verbose = "print every finding in full, and list each skipped or excused vector with the reason"
     reports.add_argument("--verbose", action="store_true", help=verbose)
     add_json_or_file_option(reports, "the full results")
     junit = (
-        "write JUnit XML, with a test case for each vector, missing level and deviation that only traces show; an"
+        "write JUnit XML, with a test case for each vector, missing level and finding that only traces show; an"
         " excused failure is a skipped test, and an inconclusive run or an unreachable server is an error"
     )
     reports.add_argument("--junit", type=Path, metavar="FILE", help=junit)
-    html = "write a self-contained HTML report, with a reproduction of each deviation and a list of what was not tried"
+    html = "write a self-contained HTML report, with a reproduction of each finding and a list of what was not tried"
     reports.add_argument("--html", type=Path, metavar="FILE", help=html)
 
 
@@ -85,7 +85,7 @@ def print_summary_and_write_files(
             report.print_scorecard_and_skips(console, judged.verdicts, judged.card, verbose=args.verbose)
         print_findings(console, judged, verbose=args.verbose)
         if args.json is None and args.html is None and any(not each.missing for each in judged.new):
-            console.print("Add --html FILE or --json FILE to get a script that reproduces each deviation.", style="dim")
+            console.print("Add --html FILE or --json FILE to get a script that reproduces each finding.", style="dim")
     with Progress("Writing reports"):
         _write_report_files(args, judged, results)
     if unmatched := baseline.find_unmatched_entries(accepted, _all_findings(judged)):

@@ -46,7 +46,7 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         left -= _print_finding_details(console, wrong.pop(0), verbose=verbose)
     _print_finding_list(console, wrong, _IN_BRIEF)
     if 0 < len(wrong) <= _IN_BRIEF:
-        _print_line(console, "Add --verbose to see the vector and the rule of every deviation.", "dim")
+        _print_line(console, "Add --verbose to see the vector and the rule of every finding.", "dim")
     if missing := [each.title for each in judged.new if each.missing]:
         _print_line(console, f"The server does not support: {', '.join(missing)}.")
     if judged.unconfirmed:
@@ -71,7 +71,7 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
     if judged.new or judged.excused:
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
         first = f" Fix this one first: {describe_harm(judged.new[0])}" if len(judged.new) > 1 else ""
-        _print_line(console, f"{format_count_with_noun(len(judged.new), 'deviation')}{excused}.{first}")
+        _print_line(console, f"{format_count_with_noun(len(judged.new), 'finding')}{excused}.{first}")
     for text in judged.untried:
         _print_line(console, text, "dim")
 

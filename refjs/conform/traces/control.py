@@ -13,7 +13,7 @@ from typing import Final
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, serialize_without_times
 from refjs.conform.traces.differences import first_mismatch_per_lane
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
 
@@ -21,8 +21,8 @@ _ABSENT: Final = "absent"
 
 
 def compare_with_control(
-    candidate: Finding | None, control: Finding | None, *, strict: bool, passed: Collection[str] = ()
-) -> Finding | None:
+    candidate: TraceDeviation | None, control: TraceDeviation | None, *, strict: bool, passed: Collection[str] = ()
+) -> TraceDeviation | None:
     """Return the first difference between two plays, or None. An argument is None if its play agrees with refjs.
 
     In the result, ``ours`` holds the replies of the control, and ``theirs`` those of the candidate.
@@ -46,24 +46,24 @@ def compare_with_control(
     if not found:
         return None
     is_late = any(each is not None and each.inconclusive for each in (candidate, control))
-    finding = Finding(either.trace, found[0], old, new, is_late, found[1:])
+    deviation = TraceDeviation(either.trace, found[0], old, new, is_late, found[1:])
     lane = found[0].lane
     side = Side.CANDIDATE if lane not in of_candidate else Side.CONTROL
     if lane in of_candidate and lane in of_control:
-        side = _find_closer_side(finding, either.ours) or Side.NEITHER
-    return finding._replace(counts=Counts(side))
+        side = _find_closer_side(deviation, either.ours) or Side.NEITHER
+    return deviation._replace(counts=Counts(side))
 
 
-def has_candidate_behaviour(finding: Finding, play: Finding | None) -> bool:
-    """Return whether a further play, on either server, behaved as the candidate did in ``finding``."""
-    is_fix = finding.counts is not None and finding.counts.is_fix
-    if play is None or finding.mismatch.lane not in _index_mismatches(play):
+def has_candidate_behaviour(deviation: TraceDeviation, play: TraceDeviation | None) -> bool:
+    """Return whether a further play, on either server, behaved as the candidate did in ``deviation``."""
+    is_fix = deviation.counts is not None and deviation.counts.is_fix
+    if play is None or deviation.mismatch.lane not in _index_mismatches(play):
         return is_fix
-    side = _find_closer_side(finding, play.theirs)
+    side = _find_closer_side(deviation, play.theirs)
     return not is_fix if side is None else side is Side.CANDIDATE
 
 
-def _index_mismatches(play: Finding | None) -> dict[str, Mismatch]:
+def _index_mismatches(play: TraceDeviation | None) -> dict[str, Mismatch]:
     return {} if play is None else {each.lane: each for each in (play.mismatch, *play.later)}
 
 
@@ -71,10 +71,12 @@ def _swap_sides(mismatch: Mismatch) -> Mismatch:
     return mismatch._replace(ours=mismatch.theirs, theirs=mismatch.ours)
 
 
-def _find_closer_side(finding: Finding, replies: Observations) -> Side | None:
+def _find_closer_side(deviation: TraceDeviation, replies: Observations) -> Side | None:
     """Return the server with which ``replies`` agree at the difference, or None if only times differ there."""
-    lane, place = finding.mismatch.lane, finding.mismatch.place
-    old, new, other = (dict(_list_values(each.get(lane, []), "")) for each in (finding.ours, finding.theirs, replies))
+    lane, place = deviation.mismatch.lane, deviation.mismatch.place
+    old, new, other = (
+        dict(_list_values(each.get(lane, []), "")) for each in (deviation.ours, deviation.theirs, replies)
+    )
     changed = [path for path in {*old, *new} if path.startswith(place) and old.get(path) != new.get(path)]
     if one_sided := [path for path in changed if path not in old or path not in new]:
         votes = Counter(Side.CANDIDATE if (path in other) == (path in new) else Side.CONTROL for path in one_sided)

@@ -25,7 +25,7 @@ from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.moments import add_restart_delays, map_timestamps
 from refjs.conform.traces.normalize import drop_heartbeats_before_messages, said
 from refjs.conform.traces.player import Recording
-from refjs.conform.traces.run import TOLERANCE, Finding, refjs_replies_or_error, with_jitter
+from refjs.conform.traces.run import TOLERANCE, TraceDeviation, refjs_replies_or_error, with_jitter
 from refjs.conform.traces.trace import Restart, Step, Trace
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MILLISECOND
@@ -48,7 +48,7 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
     strict: bool = True,
     passed: Collection[str] = (),
     masks: bool = True,
-) -> Finding | None:
+) -> TraceDeviation | None:
     """Return the first difference between a server's recorded replies and the replies of refjs, or None.
 
     ``factor`` is the factor by which the trace was slowed down. With ``jitter``, a difference is ignored if refjs
@@ -79,7 +79,7 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
         return None
     first, *later = mismatches
     expected, actual = _omit_earlier_program(trace, ours), _omit_earlier_program(trace, theirs)
-    return Finding(trace, first, expected, actual, later=later)
+    return TraceDeviation(trace, first, expected, actual, later=later)
 
 
 def _accept_unconnected_sources(ours: Observations, theirs: Observations) -> Observations:

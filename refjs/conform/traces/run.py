@@ -47,7 +47,7 @@ size in bytes.
 """
 
 
-class Finding(NamedTuple):
+class TraceDeviation(NamedTuple):
     """A trace on which refjs and a server differ, with the first difference and the replies of both servers."""
 
     trace: Trace

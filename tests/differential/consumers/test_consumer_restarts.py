@@ -12,11 +12,11 @@ from refjs.cli.main import main
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.symptoms import difference_signature
-from refjs.conform.hunting.trace_command import describe_finding
+from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.language.matching import Json
 from refjs.conform.traces import trace
 from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import Finding
+from refjs.conform.traces.run import TraceDeviation
 from refjs.core.types.units import MILLISECOND
 from refjs.testing.peer import RealServer
 from tests.support.restart_masks import mask_restart_bugs
@@ -122,7 +122,7 @@ def test_consumer_state_after_a_restart_matches_nats_server(nats_server_binary: 
     traces = {write.__name__: write().trace() for write in (in_memory, pending, pushed, pinned, paused)}
     with RealServer("-n", "one", binary=nats_server_binary) as server, mask_restart_bugs():
         found = check(Target(server.url, restart=lambda _: server.restart()), traces)
-    assert not found, "\n".join(map(describe_finding, found.values()))
+    assert not found, "\n".join(map(describe_deviation, found.values()))
 
 
 @pytest.mark.peer
@@ -140,6 +140,7 @@ def test_random_traces_with_restarts_show_only_the_known_differences(nats_server
     result = json.loads(summary.read_text())
     assert (code, set(result["different"]) - _KNOWN.keys()) == (int(bool(result["different"])), set())
     found = (
-        Finding(trace.decode(json.dumps(each.pop("trace"))), Mismatch(**each), {}, {}) for each in result["differences"]
+        TraceDeviation(trace.decode(json.dumps(each.pop("trace"))), Mismatch(**each), {}, {})
+        for each in result["differences"]
     )
     assert set(map(difference_signature, found)) == {_KNOWN[number] for number in result["different"]}

@@ -10,8 +10,8 @@ import pytest
 
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.trace_command import describe_finding
-from refjs.conform.traces.run import Finding, normalized_refjs_replies
+from refjs.conform.hunting.trace_command import describe_deviation
+from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.testing.peer import RealServer
 from tests.differential.consumers.consumer_cases import CASES, Case
 from tests.differential.consumers.consumer_corner_cases import CORNERS
@@ -27,7 +27,7 @@ SINCE: Final = {
 
 
 @pytest.fixture(scope="module")
-def findings(nats_server_binary: Path) -> Mapping[str, Finding]:
+def findings(nats_server_binary: Path) -> Mapping[str, TraceDeviation]:
     """The differences, by case.  All cases are played concurrently."""
     with RealServer(binary=nats_server_binary) as server:
         return check(Target(server.url, at_first=len(ALL)), {case.name: case.write().trace() for case in ALL})
@@ -50,7 +50,7 @@ def test_no_script_causes_a_protocol_error() -> None:
     ],
 )
 @pytest.mark.long
-def test_consumer_script_matches_nats_server(case: Case, findings: Mapping[str, Finding]) -> None:
+def test_consumer_script_matches_nats_server(case: Case, findings: Mapping[str, TraceDeviation]) -> None:
     """Both servers answer, deliver and count alike, at the same times."""
     if case.name in findings:
-        pytest.fail(describe_finding(findings[case.name]), pytrace=False)
+        pytest.fail(describe_deviation(findings[case.name]), pytrace=False)

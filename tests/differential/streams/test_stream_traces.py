@@ -15,7 +15,7 @@ import pytest
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.campaign import Campaign, CampaignState, load_state, save_state
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.trace_command import describe_finding
+from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.traces import trace
 from refjs.conform.traces.trace import TraceError
 from refjs.support.terminal import Progress
@@ -33,7 +33,7 @@ def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -
     with RealServer(binary=nats_server_binary) as server:
         campaign = Campaign(lambda number: scripts_matching(f"recorded/streams/{number}")[0].trace, seed=1)
         campaign.run(Target(server.url), COUNT, Progress("unused"))
-    assert not campaign.findings, describe_finding(campaign.findings[0])
+    assert not campaign.deviations, describe_deviation(campaign.deviations[0])
     assert campaign.state.same > COUNT // 2
 
 

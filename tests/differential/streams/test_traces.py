@@ -14,9 +14,9 @@ from typing import Final
 import pytest
 
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
-from refjs.conform.hunting.check import check, shrink_findings
+from refjs.conform.hunting.check import check, shrink_deviations
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
-from refjs.conform.hunting.trace_command import describe_finding
+from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
@@ -47,8 +47,8 @@ def _assert_same(target: Target, traces: Mapping[str, Trace]) -> None:
     findings = check(target, traces)
     confirmed = {name: finding for name, finding in findings.items() if not finding.inconclusive}
     if confirmed:
-        (smallest,) = shrink_findings(target, [min(confirmed.values(), key=lambda each: len(each.trace.steps))])
-        pytest.fail(f"These traces differ: {', '.join(confirmed)}\n{describe_finding(smallest)}", pytrace=False)
+        (smallest,) = shrink_deviations(target, [min(confirmed.values(), key=lambda each: len(each.trace.steps))])
+        pytest.fail(f"These traces differ: {', '.join(confirmed)}\n{describe_deviation(smallest)}", pytrace=False)
     if len(findings) >= len(traces) / 2:
         pytest.skip(f"this machine is too busy: {len(findings)} of {len(traces)} traces were inconclusive")
 
