@@ -23,7 +23,7 @@ from refjs.conform.families.recorded import (
     strip_cluster_details,
     trace_digest_key,
 )
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
+from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX, TOLERANCE, raw_refjs_recording, refjs_replies_or_error

@@ -17,13 +17,13 @@ from msgspec.structs import replace
 
 from refjs.cli.main import main
 from refjs.conform.generator.clusters import generate_cluster_trace
+from refjs.conform.hunting.cases import Need, Part, RandomCases
 from refjs.conform.hunting.causes import Causes
 from refjs.conform.hunting.cluster_crashes import find_crash_log
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.on_clusters import SHARING
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.hunting.scheduler import Batch, Task
-from refjs.conform.hunting.scripts import Need, Part, RandomCases
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.hunting.symptoms import features_of_steps, short_step_name
 from refjs.conform.hunting.triage import Triage

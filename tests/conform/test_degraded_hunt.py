@@ -13,13 +13,13 @@ from typing import Final
 import pytest
 
 from refjs.conform.clusters.actions import ClusterTrace, Layout, Verb, cluster_trace_from_json
-from refjs.conform.clusters.lanes import play_lanes
+from refjs.conform.clusters.rounds import play_round
 from refjs.conform.clusters.servers import Cores
 from refjs.conform.clusters.views import UNAVAILABLE
 from refjs.conform.deviation import Deviation
-from refjs.conform.generator.degraded import STATES, draw_lane
+from refjs.conform.generator.degraded import STATES, draw_degraded_trace
 from refjs.conform.hunting import degraded
-from refjs.conform.hunting.degraded import DegradedSearch, Lanes, Play, play_on_processes
+from refjs.conform.hunting.degraded import DegradedSearch, Play, Round, play_on_processes
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.language.matching import Json
 from refjs.conform.reports import scripts
@@ -28,19 +28,19 @@ from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
 from tests.search.bug_yield import start_command
 
-LANES: Final = {
+TRACES: Final = {
     path.stem: trace
     for path in sorted(Path(__file__).parent.glob("cluster_differences/*.json"))
     if (trace := cluster_trace_from_json(json.loads(path.read_bytes()))).outcomes
 }
 
 
-def play_on_cores(layout: Layout, lanes: Lanes) -> list[list[Json]]:
-    return play_lanes(Cores(layout, DEFAULT), lanes)
+def play_on_cores(layout: Layout, traces: Round) -> list[list[Json]]:
+    return play_round(Cores(layout, DEFAULT), traces)
 
 
 def search(candidate: Play, control: Play, state: str) -> tuple[list[Deviation], DegradedSearch]:
-    """Play one round of new lanes, and the rounds that confirm its differences."""
+    """Play one round of new traces, and the rounds that confirm its differences."""
     found: list[Deviation] = []
     rounds = DegradedSearch(candidate, control, 1, found.append, [each for each in STATES if each.name == state])
     rounds.run(1, lambda: not rounds.played, lambda: False)
@@ -51,14 +51,14 @@ def answer_publishes_with(outcome: Json, every: int = 1) -> Play:
     """Return a cluster that has the given outcome for all publishes after the fault, in one of ``every`` rounds."""
     rounds = count()
 
-    def play(_: Layout, lanes: Lanes) -> list[list[Json]]:
+    def play(_: Layout, traces: Round) -> list[list[Json]]:
         is_shown = next(rounds) % every == 0
         return [
             [
-                outcome if is_shown and each.do is Verb.PUBLISH and Verb.STOP in [one.do for one in lane[:at]] else {}
-                for at, each in enumerate(lane)
+                outcome if is_shown and each.do is Verb.PUBLISH and Verb.STOP in [one.do for one in trace[:at]] else {}
+                for at, each in enumerate(trace)
             ]
-            for lane in lanes
+            for trace in traces
         ]
 
     return play
@@ -68,19 +68,19 @@ def crash_in_rounds(crashing: Container[int]) -> Play:
     """Return a cluster that answers every request, except in the rounds in which a server crashes."""
     rounds = count()
 
-    def play(layout: Layout, lanes: Lanes) -> list[list[Json]]:
+    def play(layout: Layout, traces: Round) -> list[list[Json]]:
         if next(rounds) in crashing:
             log = "panic"
             raise ClusterCrashError(log, (), is_control=False)
-        return answer_publishes_with({})(layout, lanes)
+        return answer_publishes_with({})(layout, traces)
 
     return play
 
 
-def test_the_lanes_send_every_request_of_the_api() -> None:
-    """Each endpoint for streams, consumers and servers occurs in some lane."""
+def test_the_traces_send_every_request_of_the_api() -> None:
+    """Each endpoint for streams, consumers and servers occurs in some trace."""
     chance = Random(1)
-    subjects = [each.subject for _ in range(2000) for each in draw_lane(chance, STATES[1], "S")]
+    subjects = [each.subject for _ in range(2000) for each in draw_degraded_trace(chance, STATES[1], "S")]
     names = {re.sub(r"^\$JS\.API\.|\.(SR?|[CD])\b|\.\{account\}", "", each) for each in subjects}
     stream = "CREATE UPDATE DELETE INFO NAMES LIST PURGE MSG.GET MSG.DELETE SNAPSHOT RESTORE CANCEL_MOVE"
     consumer = "CREATE DELETE INFO NAMES LIST PAUSE RESET UNPIN"
@@ -125,8 +125,8 @@ def test_nine_plays_against_one_can_be_the_chance_of_a_random_placement() -> Non
     def fail_in_rounds(failing: set[int]) -> Play:
         rounds = count()
 
-        def play(layout: Layout, lanes: Lanes) -> list[list[Json]]:
-            return answer_publishes_with(UNAVAILABLE if next(rounds) in failing else {})(layout, lanes)
+        def play(layout: Layout, traces: Round) -> list[list[Json]]:
+            return answer_publishes_with(UNAVAILABLE if next(rounds) in failing else {})(layout, traces)
 
         return play
 
@@ -161,32 +161,32 @@ def test_a_crash_that_does_not_repeat_or_that_the_control_shares_is_no_finding(
 def test_a_removed_server_that_keeps_jetstream_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """The candidate has the fault of refjs 0.4.0. The report names the page, and has a reproduction."""
 
-    def play_with_fault(layout: Layout, lanes: Lanes) -> list[list[Json]]:
+    def play_with_fault(layout: Layout, traces: Round) -> list[list[Json]]:
         servers = Cores(layout, DEFAULT)
         servers.cluster.nodes["n3"]._stop_jetstream_after_removal = lambda: None  # type: ignore[method-assign]
-        return play_lanes(servers, lanes)
+        return play_round(servers, traces)
 
-    monkeypatch.setattr(degraded, "_NEW_LANES", 60)
+    monkeypatch.setattr(degraded, "_NEW_TRACES", 60)
     found, _ = search(play_with_fault, play_on_cores, "removed")
     (finding, *_) = [each for each in found if each.title == "n3"]
     assert "of n3" in describe_failure(finding)
     assert '"outcomes"' in scripts.reproduction_script(finding, None).replace("'", '"')
 
 
-@pytest.mark.parametrize("name", LANES)
+@pytest.mark.parametrize("name", TRACES)
 def test_refjs_has_the_recorded_outcome(name: str) -> None:
-    """The lists in docs/lists give the reason for each of these lanes."""
-    lane = LANES[name]
-    assert lane.outcomes is not None
-    assert play_on_cores(lane.layout, [lane.actions])[0][-1] == lane.outcomes.candidate
+    """The lists in docs/lists give the reason for each of these traces."""
+    trace = TRACES[name]
+    assert trace.outcomes is not None
+    assert play_on_cores(trace.layout, [trace.actions])[0][-1] == trace.outcomes.candidate
 
 
 @pytest.mark.slow
 @pytest.mark.peer("2.15.4")
-@pytest.mark.parametrize("name", LANES)
+@pytest.mark.parametrize("name", TRACES)
 def test_nats_server_has_the_recorded_outcome_in_some_play(name: str, nats_server_binary: Path) -> None:
     """A release that changes the outcome must also change the list."""
-    lane: ClusterTrace = LANES[name]
-    assert lane.outcomes is not None
-    plays = (play_on_processes(start_command(nats_server_binary), lane.layout, [lane.actions]) for _ in range(3))
-    assert any(each[0][-1] == lane.outcomes.control for each in plays)
+    trace: ClusterTrace = TRACES[name]
+    assert trace.outcomes is not None
+    plays = (play_on_processes(start_command(nats_server_binary), trace.layout, [trace.actions]) for _ in range(3))
+    assert any(each[0][-1] == trace.outcomes.control for each in plays)

@@ -11,9 +11,9 @@ import pytest
 
 from refjs.conform import OwnedServer, catalogue
 from refjs.conform.families import hunted
+from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement, select_generated_cases
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scripts import STANDALONE, Need, restart_or_timing_requirement, select_generated_cases
 from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of

@@ -11,15 +11,15 @@ from refjs.conform import corpus
 from refjs.conform.families.needs import is_trace_applicable, required_api_level
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
-from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
-from refjs.conform.hunting.scripts import (
+from refjs.conform.hunting.cases import (
     STANDALONE,
     Need,
     RandomCases,
     restart_or_timing_requirement,
     select_generated_cases,
 )
+from refjs.conform.hunting.causes import Cause, Causes
+from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
 from refjs.conform.language.endpoint import api_endpoint_of_subject

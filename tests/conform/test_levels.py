@@ -18,8 +18,8 @@ from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import Profile
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.draft import Option
+from refjs.conform.hunting.cases import Need, RandomCases
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import Need, RandomCases
 from refjs.conform.levels import (
     BASICS,
     Level,

@@ -21,9 +21,9 @@ from refjs.conform import corpus, reproduce
 from refjs.conform.connections.inprocess import EPOCH, BrokerLink, new_broker
 from refjs.conform.connections.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped, Untried
 from refjs.conform.language import vector
 from refjs.conform.reports import failures, output, rules, scripts

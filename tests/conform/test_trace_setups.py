@@ -12,10 +12,10 @@ import pytest
 from refjs.conform import OwnedServer
 from refjs.conform.families.hunted import accounts, stores
 from refjs.conform.hunting import comparisons
+from refjs.conform.hunting.cases import Need, Part
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import RESTARTING, Interrupted, Target
 from refjs.conform.hunting.scheduler import FAST
-from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Fatal, Message, Search, Searcher, Untried
 from refjs.conform.hunting.shrink import shrink_deviation_trace
 from refjs.conform.hunting.trace_command import describe_deviation

@@ -22,14 +22,14 @@ from typing import Final
 
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import (
+from refjs.conform.hunting.cases import (
     STANDALONE,
     Need,
     RandomCases,
     restart_or_timing_requirement,
     select_generated_cases,
 )
+from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.language.matching import Json
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.running.run import Verdict

@@ -10,11 +10,11 @@ import pytest
 
 from refjs.conform.families import cases
 from refjs.conform.families.streams import expiry
+from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import InTime, Target, is_reply_too_late
 from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_fatal_trace, play_ignoring_differences
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.player import Heard, Recording

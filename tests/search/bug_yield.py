@@ -23,10 +23,10 @@ from typing import Final, NamedTuple
 
 from refjs.conform import releases
 from refjs.conform.connections.link import TargetError
+from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.comparisons import RESTARTING, Target
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
-from refjs.conform.hunting.scripts import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import difference_signature, has_symptom
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.run import TraceDeviation

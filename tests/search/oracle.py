@@ -9,7 +9,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from refjs.conform.hunting.scripts import Need, Part, RandomCases
+from refjs.conform.hunting.cases import Need, Part, RandomCases
 from refjs.conform.traces.trace import decode, encode
 from tests.search.in_process import Outcome
 from tests.search.pairs import Pairs, features_of

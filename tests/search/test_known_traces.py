@@ -8,11 +8,11 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.hunting.cases import restart_or_timing_requirement
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import RESTARTING, STRETCHED, Target
 from refjs.conform.hunting.known_differences import find_known_difference, load_known_differences
 from refjs.conform.hunting.scheduler import SLOWER, Batch, Scheduler, Task
-from refjs.conform.hunting.scripts import restart_or_timing_requirement
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import TraceDeviation

@@ -5,5 +5,5 @@ A hunt writes such traces for degraded clusters.
 - The ``actions`` module defines the format.
 - The ``virtual`` module runs cores in virtual time. The ``servers`` module gives cores and processes one interface.
 - The ``operator`` module performs actions and sends requests, and the ``views`` module names what can be compared.
-- The ``lanes`` module plays many traces together, for a comparison with a control.
+- The ``rounds`` module plays many traces together, for a comparison with a control.
 """

@@ -55,7 +55,7 @@ class Verb(StrEnum):
     PAUSE = "pause"
     RELOAD = "reload"
     ADD = "add"
-    # Only a lane has the following verbs (``clusters.lanes``).
+    # Only a trace of a round has the following verbs (``clusters.rounds``).
     DRAIN = "enter lame duck"
     REMOVE = "remove"
     WAIT = "wait"
@@ -117,7 +117,7 @@ class Action(_Record, frozen=True, kw_only=True):
 
 @final
 class Outcomes(_Record, frozen=True, kw_only=True):
-    """The outcomes of the last action of a lane (``clusters.lanes``)."""
+    """The outcomes of the last action of a trace in a round (``clusters.rounds``)."""
 
     candidate: Json = None
     control: Json = None
@@ -130,7 +130,7 @@ class ClusterTrace(_Record, frozen=True, kw_only=True):
     layout: Layout
     actions: Sequence[Action]
     outcomes: Outcomes | None = None
-    """Set if the trace is a lane."""
+    """Set if the trace is played in a round."""
 
 
 _DECODER: Final = msgspec.json.Decoder(ClusterTrace)

@@ -1,4 +1,4 @@
-"""Draws the lanes for a degraded cluster (``clusters.lanes``): random requests in a state such as "n3 is down".
+"""Draws the traces for a degraded cluster (``clusters.rounds``): random requests in a state such as "n3 is down".
 
 A standalone server cannot say what such a cluster should answer, so these traces need a control. A tag names the
 servers that have it, which gives a stream the same servers on the candidate and on the control.
@@ -68,32 +68,32 @@ STATES: Final = (
 )
 
 
-def draw_lane(chance: Random, state: State, stream: str) -> list[Action]:
+def draw_degraded_trace(chance: Random, state: State, stream: str) -> list[Action]:
     """Return the actions for one stream: its set-up, the state's actions, random requests, and a look at the result."""
-    lane, kind = _Lane(chance, stream), chance.choices(("look", "operate", "old", "new"), (3, 1, 30, 6))[0]
+    builder, kind = _Builder(chance, stream), chance.choices(("look", "operate", "old", "new"), (3, 1, 30, 6))[0]
     if kind != "new" and not state.is_young:
-        lane.create()
-    lane.actions += state.actions
-    lane.entry = chance.choice((0, 2)) if "n3" in state.watched else 0
+        builder.create()
+    builder.actions += state.actions
+    builder.entry = chance.choice((0, 2)) if "n3" in state.watched else 0
     if kind == "look" and state.watched:
         view = chance.choice((HEALTHZ, JSZ, INFO_MESSAGE))
-        lane.actions.append(Action(do=Verb.LOOK, subject=view, server=chance.choice(state.watched)))
+        builder.actions.append(Action(do=Verb.LOOK, subject=view, server=chance.choice(state.watched)))
     elif kind == "operate":
-        lane.ask_about_cluster()
+        builder.ask_about_cluster()
     else:
-        if not lane.config:
-            lane.create()
-        requests = lane.ask_about_messages, lane.ask_about_consumer, lane.ask_about_stream, lane.reconfigure
+        if not builder.config:
+            builder.create()
+        requests = builder.ask_about_messages, builder.ask_about_consumer, builder.ask_about_stream, builder.reconfigure
         for ask in chance.choices(requests, (1, 1, 1, 2), k=chance.randint(1, 3)):
             ask()
-        lane.ask(f"STREAM.INFO.{stream}")
-        lane.ask(f"CONSUMER.INFO.{stream}.C")
-        lane.actions.append(Action(do=Verb.LOOK, subject=ADVISORIES, server=stream))
-    return [_wait(0 if state.is_young else 3), *lane.actions]
+        builder.ask(f"STREAM.INFO.{stream}")
+        builder.ask(f"CONSUMER.INFO.{stream}.C")
+        builder.actions.append(Action(do=Verb.LOOK, subject=ADVISORIES, server=stream))
+    return [_wait(0 if state.is_young else 3), *builder.actions]
 
 
 @final
-class _Lane:
+class _Builder:
     def __init__(self, chance: Random, stream: str) -> None:
         self._chance, self._name = chance, stream
         self.actions: list[Action] = []

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Final, TypeVar
 
+from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Task, confirm_difference
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.shrink import shrink_deviation_trace
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace

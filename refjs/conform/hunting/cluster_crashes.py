@@ -7,11 +7,11 @@ from contextlib import closing, suppress
 from functools import partial
 
 from refjs.conform.connections.link import TargetError
+from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.fatal import bisect_to_fatal_trace
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Batch, Task
-from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.traces.trace import Trace
 from refjs.search.confirmation import Counts, Side

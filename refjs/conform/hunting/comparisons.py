@@ -18,9 +18,9 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.connections.link import Link, SocketLink, TargetError
 from refjs.conform.connections.paired_link import PairedLink, generate_name_prefix
+from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.on_clusters import OnClusters
 from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison, Scheduler
-from refjs.conform.hunting.scripts import Need
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.traces.compare import ANY_TIME, Observations, normalize_recording
 from refjs.conform.traces.control import compare_with_control

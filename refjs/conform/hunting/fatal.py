@@ -12,9 +12,9 @@ from typing import Final, NamedTuple, TypeAlias, final
 from msgspec.structs import replace
 
 from refjs.conform.connections.link import TargetError
+from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, play_without_comparing, require_server_responsive
 from refjs.conform.hunting.scheduler import Batch, Task
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.hunting.symptoms import features_of_steps
 from refjs.conform.owned import OwnedServer

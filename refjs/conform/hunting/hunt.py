@@ -25,8 +25,8 @@ from refjs.conform.connections.link import TargetError
 from refjs.conform.connections.redaction import redacted_target_name
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.cases import STANDALONE, Need, Part
 from refjs.conform.hunting.known_differences import find_known_difference
-from refjs.conform.hunting.scripts import STANDALONE, Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.vector_control import VectorControl

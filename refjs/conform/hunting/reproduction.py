@@ -24,12 +24,12 @@ from refjs.conform.connections.link import TargetError
 from refjs.conform.connections.redaction import Secrets
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
-from refjs.conform.hunting.degraded import describe_lane_failure, play_on_processes
+from refjs.conform.hunting.degraded import describe_outcome_failure, play_on_processes
 from refjs.conform.hunting.fatal import play_ignoring_differences
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
-from refjs.conform.hunting.scripts import Need
 from refjs.conform.language import vector
 from refjs.conform.language.matching import Json
 from refjs.conform.owned import OwnedServer, setups
@@ -201,7 +201,7 @@ def _replay_lane(stored: Json, command: str) -> Attempt:
     outcome = play_on_processes(command, lane.layout, [lane.actions])[0][-1]
     if known.control in (None, outcome):
         return _CORRECT
-    text = describe_failure(describe_lane_failure(replace(lane, outcomes=replace(known, candidate=outcome))))
+    text = describe_failure(describe_outcome_failure(replace(lane, outcomes=replace(known, candidate=outcome))))
     return Attempt(Result.SHOWN if outcome == known.candidate else Result.UNDECIDED, text)
 
 

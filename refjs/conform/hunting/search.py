@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.cases import BATCH, STANDALONE, Need, Part, RandomCases, build_generated_cases
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.cluster_crashes import examine_crash
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
@@ -22,7 +23,6 @@ from refjs.conform.hunting.degraded import DegradedSearch, play_on_processes
 from refjs.conform.hunting.fatal import CulpritShrinker, count_crashes, find_fatal_trace
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import BATCH, STANDALONE, Need, Part, RandomCases, build_generated_cases
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.reports.report import format_count_with_noun

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.scheduler import (
     SLOWER,
     SLOWEST,
@@ -22,7 +23,6 @@ from refjs.conform.hunting.scheduler import (
     confirm_difference,
     count_plays,
 )
-from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.hunting.symptoms import Signature, difference_signature, has_symptom, is_read_only_or_refused
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Mismatch

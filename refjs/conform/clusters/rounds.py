@@ -1,7 +1,7 @@
 """Plays many short sequences of requests together on one cluster, and reduces each response to its outcome.
 
-A *lane* is a trace with a stream of its own. The lanes of a round have the same server actions, and wait for each
-other there. An *outcome* has what a user acts on: whether the request was served, its error code, and a few numbers.
+Each trace of a *round* has a stream of its own. All of them have the same server actions, and wait for each other
+there. An *outcome* has what a user acts on: whether the request was served, its error code, and a few numbers.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _TIMEOUT: Final[Nanos] = 5 * SECOND
 """The default timeout of the official clients."""
 _ELECTIONS: Final[Nanos] = 15 * SECOND
 _TICK: Final[Nanos] = 5 * MILLISECOND
-_IN_LANES: Final = (Verb.REQUEST, Verb.PUBLISH, Verb.FETCH, Verb.SETTLE, Verb.LOOK)
+_CLIENT_VERBS: Final = (Verb.REQUEST, Verb.PUBLISH, Verb.FETCH, Verb.SETTLE, Verb.LOOK)
 _FIELDS: Final = (
     "config.num_replicas config.max_msgs state.messages state.last_seq state.consumer_count delivered.stream_seq "
     "num_pending num_ack_pending message.seq paused purged seq duplicate"
@@ -43,28 +43,28 @@ _CLUSTER_WIDE: Final = (f"{API}META.", f"{API}SERVER.", f"{API}ACCOUNT.PURGE.")
 _COUNTED: Final = ("CREATED", "UPDATED", "DELETED", "PAUSE")
 
 
-def play_lanes(servers: Servers, lanes: Sequence[Sequence[Action]]) -> list[list[Json]]:
-    """Return the outcome of each action of each lane. That of a server action is None."""
+def play_round(servers: Servers, traces: Sequence[Sequence[Action]]) -> list[list[Json]]:
+    """Return the outcome of each action of each trace. That of a server action is None."""
     player = _Player(servers)
-    outcomes: list[list[Json]] = [[] for _ in lanes]
-    turns = sorted(range(len(lanes)), key=lambda at: _turn_of(lanes[at], at))
+    outcomes: list[list[Json]] = [[] for _ in traces]
+    turns = sorted(range(len(traces)), key=lambda at: _turn_of(traces[at], at))
     while True:
-        for _, together in groupby(turns, key=lambda at: _turn_of(lanes[at], at)):
-            running = [player.play_until_server_action(lanes[at], outcomes[at]) for at in together]
+        for _, together in groupby(turns, key=lambda at: _turn_of(traces[at], at)):
+            running = [player.play_until_server_action(traces[at], outcomes[at]) for at in together]
             while running := [each for each in running if next(each, False) is None]:
                 player.operator.receive_once(_TICK)
-        if len(outcomes[0]) == len(lanes[0]):
+        if len(outcomes[0]) == len(traces[0]):
             return outcomes
-        player.operate(lanes[0][len(outcomes[0])])
+        player.operate(traces[0][len(outcomes[0])])
         for each in outcomes:
             each.append(None)
 
 
-def _turn_of(lane: Sequence[Action], number: int) -> int:
-    """Lanes that look at a server play first, and lanes that change the whole cluster play last and alone."""
-    if lane[-1].do is Verb.LOOK and lane[-1].subject != ADVISORIES:
+def _turn_of(trace: Sequence[Action], number: int) -> int:
+    """Traces that look at a server play first, and traces that change the whole cluster play last and alone."""
+    if trace[-1].do is Verb.LOOK and trace[-1].subject != ADVISORIES:
         return -2
-    return number if lane[-1].subject.startswith(_CLUSTER_WIDE) else -1
+    return number if trace[-1].subject.startswith(_CLUSTER_WIDE) else -1
 
 
 def _reduce_to_outcome(response: Json) -> Json:
@@ -97,9 +97,9 @@ class _Player:
         else:
             self.operator.perform_action(action, action.server)
 
-    def play_until_server_action(self, lane: Sequence[Action], outcomes: list[Json]) -> Generator[None, None, None]:
-        for action in lane[len(outcomes) :]:
-            if action.do not in _IN_LANES:
+    def play_until_server_action(self, trace: Sequence[Action], outcomes: list[Json]) -> Generator[None, None, None]:
+        for action in trace[len(outcomes) :]:
+            if action.do not in _CLIENT_VERBS:
                 return
             if action.do is Verb.LOOK:
                 outcomes.append(self._look(action))
