@@ -10,13 +10,15 @@ from typing import Final
 
 import msgspec
 
+from refjs.control.actions import Action
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import format_count
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.observation.stalls import STALL_AFTER
 from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import FaultKind, Level, load_program_plan
+from refjs.programs.plan import Level
+from refjs.programs.plan_file import load_program_plan
 from refjs.programs.search import SHRUNK_MAX, ProgramSearch
 from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
@@ -37,7 +39,7 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
     plan = args.plan and load_program_plan(args.plan)
     if plan is not None:
         plan = msgspec.structs.replace(plan, without=without or plan.without)
-        if not args.kill and any(each.fault is FaultKind.KILL_PROGRAM for each in plan.faults):
+        if not args.kill and any(each.action is Action.KILL_PROGRAM for each in plan.faults):
             raise BadInputError("the plan kills the command; add --kill to allow that")
     if args.port and (args.jobs or 1) > 1:
         raise BadInputError("only one run at a time can use --port; leave out --jobs")
@@ -114,7 +116,7 @@ def _build_json(args: Namespace, seen: Findings, files: list[Path]) -> dict[str,
             "confirmed": each.is_confirmed,
             "failed_seeds": sorted(set(each.seeds)),
             "seed": each.run.plan.seed,
-            "plan": each.run.plan,
+            "plan": each.run.plan.as_data(),
             "timeline": each.run.format_timeline(each.test, each.cause, seen.control, is_whole=args.verbose),
             "replays": each.replays,
         }

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable
-from contextlib import suppress
+from dataclasses import replace
 from functools import partial
-from typing import Final, cast, final
+from typing import Final, final
 
-from refjs.control import outages
-from refjs.control.actions import Action
+from refjs.control.actions import CRASHES, FRAME_KINDS, ON_LEADER, Action
 from refjs.control.conversation import Conversation
-from refjs.control.fields import ControlError
+from refjs.control.link import INJECTED
+from refjs.control.member import Member
 from refjs.control.rules import Rule
 from refjs.control.sandbox import Sandbox, leader_of
 from refjs.control.traffic import Traffic as Seen
-from refjs.core.engine.events import DeadlineReached, Received
+from refjs.core.engine.events import DeadlineReached
 from refjs.core.jetstream.consumers import acks
 from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos, Subject
@@ -23,23 +23,9 @@ from refjs.core.wire import headers
 from refjs.diagnosis.phrases import printable
 from refjs.observation.traffic import EVENTS_MAX, Journal, Traffic
 from refjs.programs.idle import LONG_SILENCE, QUIET, Activity
-from refjs.programs.plan import MILD_FAULTS, FaultKind, Moment, ProgramFault, ProgramPlan, Trigger
+from refjs.programs.plan import Moment, ProgramPlan
 
-_EFFECTS: Final[dict[FaultKind, tuple[Action | None, str]]] = {
-    FaultKind.LOST_REPLY: (Action.LOSE_REPLY, "the server handles it, but the reply is lost"),
-    FaultKind.LOST_REQUEST: (Action.DROP, "the request is lost"),
-    FaultKind.NO_RESPONDERS: (Action.REFUSE, "no server responds, as during an election"),
-    FaultKind.DUPLICATE: (None, "a copy with the same ID has arrived first"),
-    FaultKind.REDELIVERY: (Action.DROP, "the ack is lost, so the message is delivered again"),
-    FaultKind.DISCONNECT: (Action.DISCONNECT, "the connection breaks"),
-    FaultKind.STEP_DOWN: (None, "the leader steps down"),
-    FaultKind.KILL_LEADER: (Action.LOSE_REPLY, "the leader is killed before it replies"),
-    FaultKind.PAUSE_LEADER: (None, "the leader pauses"),
-    FaultKind.KILL_PROGRAM: (None, "the program is killed, and starts again"),
-    FaultKind.SLOW_SERVER: (None, "the program's server pauses"),
-    FaultKind.RECONNECT: (None, "the connection breaks while it is idle"),
-}
-"""The rule that each fault applies to its message, and the fault's description."""
+_NEED_SUITABLE_MESSAGE: Final = (Action.REFUSE, Action.LOSE_REPLY, Action.COPY_FIRST)
 _REDELIVERY_DELAY: Final = 200 * MILLISECOND
 _PONG_POLL: Final = 3 * MILLISECOND
 
@@ -52,7 +38,7 @@ class Injector:
         began = sandbox.clock.now()
         self.journal = Journal(lambda: sandbox.clock.now() - began, lambda _stream: None)
         self.moments: list[Moment] = []
-        self.hits: dict[ProgramFault, tuple[Nanos, str]] = {}
+        self.hits: dict[Rule, tuple[Nanos, str]] = {}
         """The time and the description of each fault that has happened."""
         self._sandbox = sandbox
         self._kill_program = kill_program
@@ -107,19 +93,17 @@ class Injector:
         self._counts[seen.kind] += 1
         nth = self._counts[seen.kind]
         if len(self.moments) < EVENTS_MAX:
-            self.moments.append(Moment(cast("Trigger", seen.kind), nth, seen.stream, possible))
+            self.moments.append(Moment(seen.kind, nth, seen.stream, possible))
             self._last_moment = conversation
-        for fault in self._waiting:
-            if fault.at == seen.kind and fault.nth <= nth and self._can_start_fault(fault, seen, possible):
-                self._waiting.remove(fault)
-                where = f"{seen.kind.replace('api', 'API request')} {nth}"
-                if fault.fault is FaultKind.RECONNECT:
-                    self._close_when_idle(fault, conversation, where, self._counts.total())
+        for rule in self._waiting:
+            if rule.on == seen.kind and rule.nth <= nth and self._can_start_fault(rule.action, seen, possible):
+                self._waiting.remove(rule)
+                where = f"{FRAME_KINDS[seen.kind]} {nth}"
+                if rule.action is Action.RECONNECT:
+                    self._close_when_idle(rule, conversation, where, self._counts.total())
                     return None
-                self._record_hit(fault, f"at {where}")
-                self._start_fault(fault, conversation, seen, message)
-                action = _EFFECTS[fault.fault][0]
-                return None if action is None else Rule(action)
+                self._record_hit(rule, f"at {where}")
+                return self._start_fault(rule, seen, message)
         return None
 
     def _end_silence(self) -> None:
@@ -129,14 +113,12 @@ class Injector:
             self.moments[-1] = self.moments[-1]._replace(precedes_silence=True)
         self._last_message_at = now
 
-    def _record_hit(self, fault: ProgramFault, when: str) -> None:
-        is_pause = fault.fault in (FaultKind.PAUSE_LEADER, FaultKind.SLOW_SERVER)
-        lasting = f" ({fault.lasting_ms / 1000:g} s)" if is_pause else ""
+    def _record_hit(self, fault: Rule, when: str) -> None:
         self._calm_since = self.journal.clock()
-        self.hits[fault] = self._calm_since, f"FAULT {when}: {_EFFECTS[fault.fault][1]}{lasting}"
+        self.hits[fault] = self._calm_since, f"FAULT {when}: {fault.describe_effect()}"
 
     def _close_when_idle(
-        self, fault: ProgramFault, conversation: Conversation, where: str, count: int, *, asked: bool = False
+        self, fault: Rule, conversation: Conversation, where: str, count: int, *, asked: bool = False
     ) -> None:
         """Close a connection in the silence after the program's ``count``-th moment, or else never.
 
@@ -158,51 +140,31 @@ class Injector:
             sandbox.schedule_after_delay(_PONG_POLL, partial(again, asked=True))
         else:
             self._record_hit(fault, f"after {where}")
-            conversation.close("Injected Fault")
+            conversation.close(INJECTED)
 
-    def _can_start_fault(self, fault: ProgramFault, seen: Seen, possible: tuple[FaultKind, ...]) -> bool:
-        if fault.fault in (FaultKind.KILL_LEADER, FaultKind.PAUSE_LEADER, FaultKind.STEP_DOWN):
-            # Only one server fails at a time, so a stream with three replicas loses nothing.
-            group, members = self._sandbox.raft_groups_by_stream().get(seen.stream, ("", []))
-            has_successor = len(members) > 1 or fault.fault is not FaultKind.STEP_DOWN
-            if self._sandbox.outages or leader_of(members, group) is None or not has_successor:
-                return False
-        if fault.fault is FaultKind.SLOW_SERVER and self._sandbox.outages:
-            return False
-        return fault.fault in (*possible, *MILD_FAULTS, FaultKind.KILL_PROGRAM)
-
-    def _start_fault(self, fault: ProgramFault, conversation: Conversation, seen: Seen, message: Message) -> None:
-        sandbox, lasting = self._sandbox, fault.lasting_ms * MILLISECOND
-        match fault.fault:
-            case FaultKind.DUPLICATE:
-                copy = Message(message.subject, b"", message.header_size, message.body)
-                conversation.member.turn(Received(conversation.conn, [copy]))
-            case FaultKind.REDELIVERY | FaultKind.DISCONNECT if seen.kind in ("ack", "delivery"):
-                self._redeliver_abandoned_messages([message.subject if seen.kind == "ack" else message.reply])
-            case FaultKind.STEP_DOWN:
-                sandbox.schedule_after_delay(0, partial(self._step_down, seen.stream))
-            case FaultKind.KILL_LEADER:
-                # The delay lets the write come first.
-                sandbox.schedule_after_delay(1, partial(self._kill_leader, seen.stream, lasting))
-            case FaultKind.PAUSE_LEADER:
-                outages.pause(sandbox, target="leader", stream=seen.stream, duration=lasting)
-            case FaultKind.SLOW_SERVER:
-                outages.pause(sandbox, target=conversation.member.name, stream=None, duration=lasting)
-            case FaultKind.KILL_PROGRAM:
-                self._kill_program()
-            case _:
-                pass
-
-    def _step_down(self, stream: str) -> None:
-        with suppress(ControlError):
-            outages.hand_over(self._sandbox, stream=stream, to=None)
-
-    def _kill_leader(self, stream: str, lasting: Nanos) -> None:
+    def _find_leader(self, stream: str) -> tuple[Member | None, int]:
+        """Return a stream's leader and its number of replicas."""
         group, members = self._sandbox.raft_groups_by_stream().get(stream, ("", []))
-        if (leader := leader_of(members, group)) is not None and not self._sandbox.outages:
-            # NATS_URL names the first server. It restarts at once, so that a new connection is never refused.
-            rule = Rule(Action.CRASH_BEFORE_WRITE, duration=0 if leader is self._sandbox.members[0] else lasting)
-            self._sandbox.disturb_server(rule, stream, leader.name)
+        return leader_of(members, group), len(members)
+
+    def _can_start_fault(self, action: Action, seen: Seen, possible: tuple[Action, ...]) -> bool:
+        if action in (*ON_LEADER, Action.PAUSE) and self._sandbox.outages:
+            return False  # Only one server fails at a time, so a stream with three replicas loses nothing.
+        if action in ON_LEADER:
+            leader, replicas = self._find_leader(seen.stream)
+            return leader is not None and (replicas > 1 or action is not Action.HAND_OVER)
+        return action in possible or action not in _NEED_SUITABLE_MESSAGE
+
+    def _start_fault(self, rule: Rule, seen: Seen, message: Message) -> Rule | None:
+        """Do the part of a fault that concerns the whole program, and return the rule for the connection."""
+        if rule.action is Action.KILL_PROGRAM:
+            self._kill_program()
+            return None
+        if rule.action in (Action.DROP, Action.DISCONNECT) and seen.kind in ("ack", "delivery"):
+            self._redeliver_abandoned_messages([message.subject if seen.kind == "ack" else message.reply])
+        if rule.action in CRASHES and self._find_leader(seen.stream)[0] is self._sandbox.members[0]:
+            return replace(rule, duration=0)  # NATS_URL names the first server, which must never refuse a connection.
+        return rule
 
     def redeliver_after_program_kill(self) -> None:
         """Redeliver the messages that a killed program had received."""
@@ -221,20 +183,20 @@ class Injector:
         self._sandbox.schedule_after_delay(_REDELIVERY_DELAY, send_naks)
 
 
-def _list_possible_faults(seen: Seen, message: Message) -> tuple[FaultKind, ...]:
+def _list_possible_faults(seen: Seen, message: Message) -> tuple[Action, ...]:
     """Return the faults for a message, some of them twice to raise their weight. Core NATS messages get none."""
-    of_leader = FaultKind.STEP_DOWN, FaultKind.KILL_LEADER, FaultKind.PAUSE_LEADER
-    of_request = FaultKind.LOST_REPLY, FaultKind.LOST_REPLY, FaultKind.LOST_REQUEST, FaultKind.NO_RESPONDERS
+    of_leader = Action.HAND_OVER, Action.CRASH_AFTER_WRITE, Action.PAUSE_LEADER
+    of_request = Action.LOSE_REPLY, Action.LOSE_REPLY, Action.DROP, Action.REFUSE
     if seen.kind == "delivery" and seen.consumer:
-        return FaultKind.DISCONNECT, FaultKind.STEP_DOWN, FaultKind.PAUSE_LEADER
+        return Action.DISCONNECT, Action.HAND_OVER, Action.PAUSE_LEADER
     if seen.kind == "ack" and not message.payload().startswith(acks.PROGRESS):
-        return FaultKind.REDELIVERY, FaultKind.REDELIVERY, FaultKind.DISCONNECT, *of_leader
+        return Action.DROP, Action.DROP, Action.DISCONNECT, *of_leader
     if seen.kind == "api" or (seen.kind == "publish" and seen.stream):
-        faults = [FaultKind.DISCONNECT, *of_leader]
+        faults = [Action.DISCONNECT, *of_leader]
         if message.reply:
             faults += of_request
         block = message.headers()
         if headers.has_header(block, b"Nats-Msg-Id") and not any(x in block for x in (b"-Expected-L", b"-Batch-")):
-            faults.append(FaultKind.DUPLICATE)
+            faults.append(Action.COPY_FIRST)
         return tuple(faults)
     return ()

@@ -16,13 +16,14 @@ from msgspec.structs import replace
 
 from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
+from refjs.control.rules import Rule
 from refjs.control.sandbox import Sandbox
 from refjs.observation.output import generalise_cause
 from refjs.observation.records import AppRan
 from refjs.observation.stalls import Conduct
 from refjs.observation.timeline import format_timeline
 from refjs.programs.injector import Injector
-from refjs.programs.plan import Moment, ProgramFault, ProgramPlan
+from refjs.programs.plan import Moment, ProgramPlan
 from refjs.programs.results import (
     COMMAND,
     LINES_MAX,
@@ -49,7 +50,7 @@ class ProgramRun:
     kind: Kind
     ran: AppRan
     """Its detail is the exit code of a failed command, or else the reason why the command was stopped."""
-    hits: dict[ProgramFault, tuple[int, str]]
+    hits: dict[Rule, tuple[int, str]]
     moments: list[Moment]
     tests: dict[str, Outcome]
     """The tests that the command has reported, and the command itself under the name ``COMMAND``."""

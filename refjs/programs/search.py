@@ -10,11 +10,12 @@ from msgspec.structs import replace
 
 from refjs.control.fields import ControlError
 from refjs.control.local import LocalHub
+from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import format_count
 from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramFault, ProgramPlan, generate_faults, restrict_moments
+from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
 from refjs.programs.results import COMMAND
 from refjs.programs.runner import ProgramRun, TimeLimit, run_program
 from refjs.search.budget import Budget
@@ -141,7 +142,7 @@ class ProgramSearch:
         """Remove faults in a limited number of runs. The runs without any fault have already passed."""
         plan, runs_left = finding.run.plan, MILD_FAULTS_MAX
 
-        def play_without(removals: list[list[ProgramFault]]) -> Task[ProgramPlan, ProgramRun, list[ProgramRun | None]]:
+        def play_without(removals: list[list[Rule]]) -> Task[ProgramPlan, ProgramRun, list[ProgramRun | None]]:
             nonlocal runs_left
             (removal,) = removals
             faults = tuple(each for each in plan.faults if each not in removal)

@@ -9,16 +9,17 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
+from refjs.control.actions import Action
+from refjs.control.rules import Rule
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.units import SECOND
 from refjs.programs import search
 from refjs.programs.plan import (
-    MILD_FAULTS,
-    FaultKind,
     Moment,
-    ProgramFault,
     ProgramPlan,
     generate_faults,
-    load_program_plan,
 )
+from refjs.programs.plan_file import load_program_plan
 from tests.sim.app.test_applications import EXAMPLES, command
 
 PROGRAM = """
@@ -40,34 +41,86 @@ asyncio.run(main())
 """
 COMMAND = shlex.join([sys.executable, "-c", PROGRAM])
 SYMPTOMS = {
-    FaultKind.LOST_REPLY: "timeout",
-    FaultKind.LOST_REQUEST: "timeout",
-    FaultKind.NO_RESPONDERS: "no response from stream",
-    FaultKind.DUPLICATE: "it is a duplicate",
-    FaultKind.REDELIVERY: "it came again",
-    FaultKind.DISCONNECT: "loses its connection",
-    FaultKind.STEP_DOWN: "the leader has changed",
-    FaultKind.KILL_LEADER: "on S with the ID 1: no response",
-    FaultKind.PAUSE_LEADER: "timeout",
-    FaultKind.KILL_PROGRAM: "FileExistsError",
+    Rule(Action.LOSE_REPLY, nth=1): "timeout",
+    Rule(Action.DROP, nth=1): "timeout",
+    Rule(Action.REFUSE, nth=1): "no response from stream",
+    Rule(Action.REFUSE, nth=1, error=10023): "insufficient resources",
+    Rule(Action.COPY_FIRST, nth=1): "it is a duplicate",
+    Rule(Action.DROP, "ack", nth=1): "it came again",
+    Rule(Action.DISCONNECT, nth=1): "loses its connection",
+    Rule(Action.HAND_OVER, nth=1): "the leader has changed",
+    Rule(Action.CRASH_AFTER_WRITE, nth=1, duration=3 * SECOND): "on S with the ID 1: no response",
+    Rule(Action.PAUSE_LEADER, nth=1, duration=3 * SECOND): "timeout",
+    Rule(Action.KILL_PROGRAM, nth=1): "FileExistsError",
 }
+RELEASED_PLAN = Path(__file__).parents[2] / "release/runs/exec-0.5.0.yaml"
+"""0.5.0 wrote this plan, which has each of its faults. ``PROGRAM`` reaches only the first."""
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", [each for each in FaultKind if each not in MILD_FAULTS])
+@pytest.mark.parametrize("fault", SYMPTOMS, ids=str)
 def test_saved_fault_reaches_the_program(
-    kind: FaultKind, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    fault: Rule, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The program tolerates no fault, and the short timeline shows what it noticed."""
     monkeypatch.setattr(search, "REPLAYS", 1)
-    fault = ProgramFault(kind, "ack" if kind is FaultKind.REDELIVERY else "publish", 1, 3_000)
     (plan := tmp_path / "plan.yaml").write_text(ProgramPlan(faults=(fault,)).to_yaml())
 
     code, result = command(capsys, "--exec", COMMAND, "--plan", str(plan), "--kill")
 
     assert (code, result["replays"]) == (1, [1, 1])
-    assert SYMPTOMS[kind] in "\n".join(result["timeline"])
+    assert SYMPTOMS[fault] in "\n".join(result["timeline"])
     assert len(result["timeline"]) <= 10
+
+
+def test_plan_of_0_5_0_is_read_as_fault_rules(tmp_path: Path) -> None:
+    """Saving it again changes its words, but not its rules."""
+    plan = load_program_plan(RELEASED_PLAN)
+    assert (plan.seed, plan.without) == (7, (Guarantee.FRESH_READS,))
+    assert [str(each) for each in plan.faults] == [
+        "lose_reply on=publish nth=1",
+        "drop on=api nth=11",
+        "refuse on=publish nth=12",
+        "copy_first on=publish nth=13",
+        "drop on=ack nth=14",
+        "disconnect on=delivery nth=15",
+        "hand_over on=publish nth=16",
+        "crash_after_write on=publish nth=17 duration=1.2s",
+        "pause_leader on=publish nth=18 duration=3s",
+        "kill_program on=publish nth=19",
+        "pause on=publish nth=20 duration=45ms",
+        "reconnect on=publish nth=21",
+    ]
+    (again := tmp_path / "plan.yaml").write_text(plan.to_yaml())
+    assert load_program_plan(again) == plan
+
+
+@pytest.mark.long
+def test_plan_of_0_5_0_replays(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    """The result has the fault that happened, in today's words."""
+    monkeypatch.setattr(search, "REPLAYS", 1)
+    code, result = command(capsys, "--exec", COMMAND, "--plan", str(RELEASED_PLAN), "--kill")
+    assert (code, result["plan"]["faults"]) == (1, [{"action": "lose_reply", "on": "publish", "nth": 1}])
+
+
+@pytest.mark.parametrize(
+    ("fault", "sentence"),
+    [
+        ("{action: lost_reply, nth: 1}", "action must be one of drop"),
+        ("{action: drop}", "the field nth is missing"),
+        ("{action: drop, nth: 1, stream: S}", 'there is no fault field "stream"'),
+        ("{action: pause, nth: 1}", "pause needs a duration"),
+        ("{action: lose_reply, on: delivery, nth: 1}", "lose_reply applies to messages from clients"),
+        ("{fault: lost_reply, nth: 1}", "missing field `at`"),
+    ],
+)
+def test_invalid_rule_in_a_plan_is_named(
+    fault: str, sentence: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The sentence has the number of the fault."""
+    (plan := tmp_path / "plan.yaml").write_text(f"faults: [{{action: drop, nth: 1}}, {fault}]")
+    assert main(["sim", "app", "--exec", "true", "--plan", str(plan)]) == 2
+    assert f"fault 2: {sentence}" in capsys.readouterr().err
 
 
 @pytest.mark.long
@@ -94,11 +147,11 @@ def test_command_that_does_not_end_is_a_liveness_failure(
 @pytest.mark.parametrize("may_kill", [False, True])
 def test_generated_faults_kill_the_program_only_if_allowed(*, may_kill: bool) -> None:
     """Most faults hit the one publish, although the program polls a hundred times."""
-    moments = [Moment("api", nth, "S", (FaultKind.DISCONNECT,)) for nth in range(1, 101)]
-    moments.append(Moment("publish", 1, "S", (FaultKind.LOST_REPLY,)))
+    moments = [Moment("api", nth, "S", (Action.DISCONNECT,)) for nth in range(1, 101)]
+    moments.append(Moment("publish", 1, "S", (Action.LOSE_REPLY,)))
     faults = [each for seed in range(100) for each in generate_faults(seed, moments, may_kill=may_kill)]
-    assert any(each.fault is FaultKind.KILL_PROGRAM for each in faults) == may_kill
-    assert sum(each.at == "publish" for each in faults) > len(faults) / 2
+    assert any(each.action is Action.KILL_PROGRAM for each in faults) == may_kill
+    assert sum(each.on == "publish" for each in faults) > len(faults) / 2
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,11 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
+from refjs.control.actions import Action
+from refjs.control.rules import Rule
+from refjs.core.types.units import MILLISECOND
 from refjs.programs import search
-from refjs.programs.plan import FaultKind, Level, Moment, ProgramFault, ProgramPlan, restrict_moments
+from refjs.programs.plan import Level, Moment, ProgramPlan, restrict_moments
 from tests.sim.app.test_applications import command
 
 SUITE = r"""
@@ -44,7 +47,7 @@ report("publish", ask(b"S", b"1"))
 exec(sys.argv[1])
 """
 """A client without retries or reconnects. It counts its runs, and its argument adds tests."""
-RECONNECT = ProgramFault(FaultKind.RECONNECT, "publish", 1)
+RECONNECT = Rule(Action.RECONNECT, nth=1)
 
 
 def run_suite(tests: str) -> list[str]:
@@ -106,9 +109,7 @@ def test_search_is_inconclusive_if_most_seeds_skip_tests(
     last_whole_run: int, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The suite passes, but its later runs end before the second test."""
-    monkeypatch.setattr(
-        search, "generate_faults", lambda *_, **__: (ProgramFault(FaultKind.SLOW_SERVER, "publish", 1, 1),)
-    )
+    monkeypatch.setattr(search, "generate_faults", lambda *_, **__: (Rule(Action.PAUSE, nth=1, duration=MILLISECOND),))
     found, result = command(capsys, *run_suite(f"run <= {last_whole_run} and report('late', True)"), "--seeds", "3")
     assert (found, result["ended_early"]) == (code, 3 - last_whole_run)
 
@@ -141,7 +142,7 @@ def test_slow_server_delays_a_publish_and_loses_nothing(
     """Only the test with a deadline fails."""
     monkeypatch.setattr(search, "REPLAYS", 1)
     Path("plan.yaml").write_text(
-        ProgramPlan(faults=(ProgramFault(FaultKind.SLOW_SERVER, "publish", 1, 1_500),)).to_yaml()
+        ProgramPlan(faults=(Rule(Action.PAUSE, nth=1, duration=1_500 * MILLISECOND),)).to_yaml()
     )
     code, result = command(capsys, *run_suite("report('quick', time.monotonic() - began < 1.4)"), "--plan", "plan.yaml")
     assert (code, [each["test"] for each in result["failures"]]) == (1, ["p quick"])
@@ -171,9 +172,9 @@ def test_fixed_port_is_served_in_every_run_unless_it_is_in_use(capsys: pytest.Ca
 
 def test_milder_levels_spare_api_requests() -> None:
     """Tests set up and clean up with API requests."""
-    api, publish = Moment("api", 1, "S", (FaultKind.DISCONNECT,)), Moment("publish", 1, "S", (FaultKind.LOST_REPLY,))
+    api, publish = Moment("api", 1, "S", (Action.DISCONNECT,)), Moment("publish", 1, "S", (Action.LOSE_REPLY,))
     assert [list(restrict_moments([api, publish], level)) for level in Level] == [
-        [publish._replace(faults=(FaultKind.SLOW_SERVER,))],
+        [publish._replace(faults=(Action.PAUSE,))],
         [publish],
         [api, publish],
     ]

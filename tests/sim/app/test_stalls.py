@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
+from refjs.control.actions import Action
+from refjs.control.rules import Rule
 from refjs.programs import search
-from refjs.programs.plan import FaultKind, ProgramFault, ProgramPlan
+from refjs.programs.plan import ProgramPlan
 from sim.app.timeline import timeline
 from sim.commands.plan_commands import plan_with_result
 from sim.faults import Kill
@@ -198,9 +200,7 @@ def test_command_whose_consumer_stops_has_stalled(
 ) -> None:
     """The service never ends, and its stream has another name in each run."""
     monkeypatch.setattr(search, "REPLAYS", 1)
-    (plan := tmp_path / "plan.yaml").write_text(
-        ProgramPlan(faults=(ProgramFault(FaultKind.LOST_REPLY, "publish", 2),)).to_yaml()
-    )
+    (plan := tmp_path / "plan.yaml").write_text(ProgramPlan(faults=(Rule(Action.LOSE_REPLY, nth=2),)).to_yaml())
     words = "--exec", shlex.join([sys.executable, "-c", SERVICE, pause]), "--plan", str(plan)
 
     found, result = command(capsys, *words, "--stop-after", "4", "--stall-after", "1")
