@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import argparse
+import re
 import shlex
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
 from rich.console import Console
@@ -36,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
 def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
     if not 1 <= args.jobs <= _JOBS_MAX or not 0 <= args.random <= _RANDOM_MAX:
         raise SuiteError(f"--jobs must be from 1 to {_JOBS_MAX}, and --random from 0 to {_RANDOM_MAX:,}.")
-    scenarios, excused = select_scenarios(args.scenario), baseline.read(args.baseline)
+    scenarios, excused = select_scenarios(args.scenario), _read_baseline(args.baseline)
     is_random = bool(args.random) or args.budget is not None
     if is_random:
         usable = [each for each in scenarios if each.name not in excused]
@@ -57,6 +59,15 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
             suite.on_outcome = progress.advance
             suite.run_scenarios(scenarios, shrinks=is_random, budget=search.budget)
         return _report_outcomes(args, console, suite, excused, is_interrupted=search.is_interrupted)
+
+
+def _read_baseline(path: Path | None) -> dict[str, str]:
+    """Return the reasons by scenario. A baseline of 0.4.0 or 0.5.0 has other names for three faults."""
+    former = {"lost-reply": "lose_reply", "lame-duck": "lame_duck", "recreate-lost-reply": "recreate-unconfirmed"}
+    return {
+        re.sub(r"[^/+]+", lambda name: former.get(name[0], name[0]), scenario): reason
+        for scenario, reason in baseline.read(path).items()
+    }
 
 
 def _report_outcomes(

@@ -87,12 +87,12 @@ def test_nats_py_passes_the_quick_scenarios() -> None:
         "drain/none",
         "close/closed*",
         "buffer/closed*",
-        *(f"subscribe/{each}" for each in ("lame-duck", "stale-connection", "split-frames")),
+        *(f"subscribe/{each}" for each in ("lame_duck", "stale-connection", "split-frames")),
         *(f"publish/{each}" for each in ("overloaded-stream", "repeated-reply", "refused-publish", "leader-change")),
     ]
     quick += [
         "ack/lost-ack",
-        "consumer-create/lost-reply",
+        "consumer-create/lose_reply",
         "kv-watch-ready/none",
         "kv-watch-stop/none",
         "next-long/none",
@@ -170,6 +170,15 @@ def test_reports_show_the_finding_and_a_baseline_excuses_it(tmp_path: Path, caps
     assert "0 of 1 applicable scenarios" in files["markdown"].read_text()
     assert "\x1b" not in capsys.readouterr().out
     assert main([*shlex.split(finding["command"])[1:], "--baseline", str(files["write-baseline"])]) == 0
+
+
+def test_baseline_of_0_5_0_excuses_the_renamed_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Random scenarios leave out the excused ones."""
+    former = ["subscribe/lame-duck", "request/lost-reply", "ordered/recreate-lost-reply"]
+    (path := tmp_path / "baseline.json").write_text(json.dumps(dict.fromkeys(former, "stall")))
+    current = ["subscribe/lame_duck", "request/lose_reply", "ordered/recreate-unconfirmed", "consume/restart"]
+    assert conform("--list", "--random=20", "--baseline", path, *(f"--scenario={each}" for each in current)) == 0
+    assert {line.split()[0] for line in capsys.readouterr().out.splitlines()} == {"consume/restart"}
 
 
 def test_spent_budget_plays_only_the_first_scenario() -> None:

@@ -87,7 +87,7 @@ def test_fault_is_played_only_if_the_healthy_run_had_its_frames() -> None:
     """A lost second delivery needs two deliveries after the step ``fault``."""
     frames = Counter({"delivery": 1, "pull": 1})
     control = Control(1, frames + frames, frames)
-    faults = ["disconnect", "lost-pull", "lost-first-delivery", "lost-delivery", "lost-reply", "recreate-lost-reply"]
+    faults = ["disconnect", "lost-pull", "lost-first-delivery", "lost-delivery", "lose_reply", "recreate-unconfirmed"]
     played = [each for each in faults if control.offers_frames(select_scenarios([f"consume/{each}"])[0])]
     assert played == faults[:3]
 
@@ -123,7 +123,7 @@ def test_findings_are_grouped_by_their_simplest_cause() -> None:
     """A harm that also occurs with fewer effects, or with none, is attributed to those."""
     expected = {
         "stall in `push` without a fault": ["push/none", "push/disconnect", "push/lost-delivery"],
-        "stall after a reconnect": ["consume/disconnect", "ordered/lame-duck", "consume/full-server"],
+        "stall after a reconnect": ["consume/disconnect", "ordered/lame_duck", "consume/full-server"],
         "stall after a failed handshake": ["ordered/full-server"],
     }
     outcomes = [build_outcome(name, Harm.STALL) for names in expected.values() for name in names]
