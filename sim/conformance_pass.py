@@ -52,7 +52,7 @@ def plans_for_vectors() -> list[Plan]:
 
 
 def _build_script_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
-    from sim.clients.scripts import recorded_scripts  # noqa: PLC0415 - generating all cases takes seconds
+    from sim.traces.adaptation import recorded_scripts  # noqa: PLC0415 - generating all cases takes seconds
 
     scripts, plans = iter(sorted(recorded_scripts(), key=lambda _script: rng.next64())), list[Plan]()
     while some := list(islice(scripts, _TOGETHER)):

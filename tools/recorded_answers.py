@@ -1,6 +1,6 @@
 """``python -m tools.recorded_answers``: record the responses to every script, and their digests.
 
-The command writes ``refjs/conform/families/recorded.txt`` and ``sim/clients/recorded_responses.zip``. It plays the
+The command writes ``refjs/conform/families/recorded.txt`` and ``sim/traces/recorded_responses.zip``. It plays the
 scripts that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
 those of nats-server (docs/test-an-implementation/vectors.md).
 """
@@ -20,8 +20,8 @@ from refjs.conform.families.recorded import (
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace, has_restarts
-from sim.clients.recorded_responses import load_script_responses, write_archive
-from sim.clients.scripts import Script, recorded_scripts
+from sim.traces.adaptation import Script, recorded_scripts
+from sim.traces.recorded_responses import load_script_responses, write_archive
 
 
 def answers_to(trace: Trace) -> str:

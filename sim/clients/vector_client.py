@@ -21,10 +21,10 @@ from refjs.conform.running.run import derive_unique_name_prefix
 from sim.clients.application import Application
 from sim.clients.link import SimulatedLink
 from sim.clients.requester import RunOverError
-from sim.clients.script_steps import describe_step
-from sim.clients.scripts import CONFIGURING
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse
+from sim.traces.adaptation import CONFIGURING
+from sim.traces.steps import describe_step
 
 _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
 """Test vectors that are skipped because they expect server names and IDs that simulated servers do not have."""

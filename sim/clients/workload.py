@@ -69,7 +69,7 @@ from sim.plans.actions import (
 from sim.plans.plan import BadPlanError
 
 if TYPE_CHECKING:
-    from sim.clients.script_player import ScriptPlayer
+    from sim.clients.trace_player import ScriptPlayer
     from sim.clients.vector_client import VectorClient
 
 Client: TypeAlias = (
@@ -174,7 +174,7 @@ class Workload:
         elif isinstance(action, Survey):
             self._vector_clients.append(Surveyor(self._app, action, number))
         elif isinstance(action, Play):
-            from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need refjs.conform
+            from sim.clients.trace_player import ScriptPlayer  # noqa: PLC0415 - few runs need refjs.conform
 
             self._vector_clients.append(ScriptPlayer(self._app, action, number))
         else:

@@ -164,7 +164,7 @@ def describe_script_steps(plan: Plan | None) -> list[str]:
     excerpts = [each for each in (plan and plan.clients) or () if isinstance(each, Play) and each.steps]
     if not excerpts:
         return []
-    from sim.clients.script_steps import describe_steps  # noqa: PLC0415 - the scripts are slow to load
+    from sim.traces.steps import describe_steps  # noqa: PLC0415 - the scripts are slow to load
 
     return [f"{action.client}, {line}" for action in excerpts for line in describe_steps(action)]
 

@@ -22,7 +22,7 @@ ADMINISTRATOR: Final = "admin"
 SCRIPT_PREFIX: Final = "xsmq"
 """The start of the names of a script's streams and accounts."""
 RECORDED_TRACES: Final = 1_000
-"""The number of stored random traces of each kind. They have recorded responses (``sim.clients.scripts``)."""
+"""The number of stored random traces of each kind. They have recorded responses (``sim.traces.adaptation``)."""
 
 
 @unique

@@ -207,7 +207,7 @@ def single_trace_plan(playing: Play, servers: int, snapshot_entries: int = 10, s
 
     ``spare_ms`` is the additional time for requests that get no response on the simulated servers.
     """
-    from sim.clients.script_player import expected_play_time_ms  # noqa: PLC0415 - few runs need refjs.conform
+    from sim.clients.trace_player import expected_play_time_ms  # noqa: PLC0415 - few runs need refjs.conform
 
     end_ms = (
         playing.at_ms + spare_ms + expected_play_time_ms(playing, is_standalone=servers == 1) + DRAIN_NS // MILLISECOND
@@ -266,7 +266,7 @@ def _generate_disk_damage_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 def _generate_script_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with a random cluster size, number of restarts and mix of scripts."""
-    from sim.clients.scripts import case_names_by_title  # noqa: PLC0415 - generating all cases takes seconds
+    from sim.traces.adaptation import case_names_by_title  # noqa: PLC0415 - generating all cases takes seconds
 
     del servers
     count, entries = pick_one(rng, (1, 1, 1, 3)), pick_one(rng, (3, 10))

@@ -336,7 +336,7 @@ def _try_fewer_steps(best: Run, quiet_ms: int) -> Steps:
     actions, parts = list(best.plan.clients or ()), list[Part]()
     for index, action in enumerate(actions):
         if isinstance(action, Play):
-            from sim.clients.script_steps import single_script_of_action, with_explicit_step_list  # noqa: PLC0415 - the scripts are slow to load
+            from sim.traces.steps import single_script_of_action, with_explicit_step_list  # noqa: PLC0415 - the scripts are slow to load
 
             if (script := single_script_of_action(action)) is not None:
                 actions[index] = play = with_explicit_step_list(script, action)

@@ -6,8 +6,8 @@ import pytest
 
 from refjs.conform.families import cases
 from refjs.conform.families.recorded import load_recorded_digests, trace_digest_key
-from sim.clients.recorded_responses import load_script_responses
-from sim.clients.scripts import recorded_scripts
+from sim.traces.adaptation import recorded_scripts
+from sim.traces.recorded_responses import load_script_responses
 from tools.recorded_answers import answers_to
 
 

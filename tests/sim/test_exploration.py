@@ -11,7 +11,6 @@ import pytest
 from refjs.cli.main import main
 from refjs.core.types.rng import Rng
 from sim.checkers.verdict import Kind
-from sim.clients.scripts import recorded_scripts
 from sim.clients.vector_client import vectors_expected_to_pass
 from sim.conformance_pass import conformance_plans
 from sim.faults import Fate, PowerFailure
@@ -25,6 +24,7 @@ from sim.scenarios.scenario import generate_plan, run
 from sim.search.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.search.exploration.mutators import FUZZ, SHARES, apply_mutators
 from sim.search.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
+from sim.traces.adaptation import recorded_scripts
 from sim.world.setup import Setup
 from tools.corpus.sites import minimize_corpus
 

@@ -23,13 +23,13 @@ from msgspec.structs import replace
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.rng import Rng
-from sim.clients.scripts import recorded_scripts
 from sim.conformance_pass import plans_for_vectors
 from sim.plans.plan import Plan
 from sim.scenarios.fuzz import plan_with_scripts
 from sim.search.exploration.corpus import Entry
 from sim.search.exploration.mutators import generate_random_plan
 from sim.search.exploration.search import Execution, run_plan_with_coverage
+from sim.traces.adaptation import recorded_scripts
 from tools.mutants.coverage import core_modules, mutants_in_simulated_code
 from tools.mutants.patch import Mutant
 from tools.mutants.probes import Probes

@@ -80,7 +80,7 @@ def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
     """Return a random variation of ``plan`` for the same scenario."""
     playing = _find_play_action(plan)
     if playing is not None:
-        from sim.clients.scripts import cases_with_same_title  # noqa: PLC0415 - generating all cases takes seconds
+        from sim.traces.adaptation import cases_with_same_title  # noqa: PLC0415 - generating all cases takes seconds
 
         name = pick_one(rng, playing.scripts)
         name = name if rng.below(2) else pick_one(rng, cases_with_same_title(name))

@@ -20,7 +20,7 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.trace import TraceError
 from refjs.support.terminal import Progress
 from refjs.testing.peer import RealServer
-from sim.clients.scripts import scripts_matching
+from sim.traces.adaptation import scripts_matching
 
 COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 

@@ -21,7 +21,7 @@ from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Request, Restart, Trace, encode
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.support.driver import EPOCH
-from sim.clients.scripts import map_step_stream_config
+from sim.traces.adaptation import map_step_stream_config
 from tests.release.upgrades.contents import Contents, read_contents
 from tests.release.upgrades.servers import Files, Host
 from tests.release.upgrades.versions import Release, ReleaseFailedError, ServerLink

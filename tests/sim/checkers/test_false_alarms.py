@@ -10,7 +10,6 @@ from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Request, Trace
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import CheckResult, Kind
-from sim.clients.cluster_scripts import as_standalone_responses
 from sim.histories.history import History
 from sim.histories.records import (
     AckConfirmed,
@@ -39,6 +38,7 @@ from sim.histories.records import (
     StreamTerms,
     Unlogged,
 )
+from sim.traces.clusters import as_standalone_responses
 from tests.sim.histories import (
     CONSUMER,
     SECOND,

@@ -21,7 +21,7 @@ from sim.histories.records import Completed, Invoked, Outcome, Reading, Record
 from sim.histories.response import Response
 from tests.sim.clients.reply_fields import JUDGES
 
-COMPARE_WHOLE_REPLIES: Final = ("script", "cluster_scripts", "recorded_responses", "vector_client")
+COMPARE_WHOLE_REPLIES: Final = ("trace_player", "vector_client")
 CLIENTS: Final = [
     path for path in Path(sim.clients.__file__).parent.glob("*.py") if not path.stem.startswith(COMPARE_WHOLE_REPLIES)
 ]

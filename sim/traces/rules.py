@@ -12,8 +12,8 @@ from typing import Final, TypeAlias
 
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace
-from sim.clients.script_differences import Difference
-from sim.clients.scripts import ADDED, STEP_DOWN
+from sim.traces.adaptation import ADDED, STEP_DOWN
+from sim.traces.differences import Difference
 
 _Test: TypeAlias = Callable[[Step], bool]
 

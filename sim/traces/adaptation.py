@@ -34,9 +34,9 @@ from refjs.conform.traces.trace import (
     decode,
     has_restarts,
 )
-from sim.clients.lagging_mirrors import find_lagging_mirror_positions
 from sim.plans.actions import RECORDED_TRACES, Play
 from sim.plans.plan import BadPlanError
+from sim.traces.lagging_mirrors import find_lagging_mirror_positions
 
 ADDED: Final = "simulator"
 """The client of a restart that the simulator has added to a script."""

@@ -8,9 +8,9 @@ from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, Mismatch
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Restart
-from sim.clients.script_differences import Difference, first_inactivity_timer_shift_time
-from sim.clients.script_rules import is_allowed_difference
-from sim.clients.scripts import ADDED, with_pauses
+from sim.traces.adaptation import ADDED, with_pauses
+from sim.traces.differences import Difference, first_inactivity_timer_shift_time
+from sim.traces.rules import is_allowed_difference
 
 
 @pytest.mark.parametrize(

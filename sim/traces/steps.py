@@ -32,9 +32,9 @@ from refjs.conform.traces.trace import (
     describe_cluster_step,
 )
 from refjs.core.subject.grammar import matches
-from sim.clients.scripts import Script, is_randomly_generated, scripts_matching_name
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError
+from sim.traces.adaptation import Script, is_randomly_generated, scripts_matching_name
 from sim.wording import format_count, truncate_for_quote
 
 _READ: Final = re.compile(r"\$JS\.API\.(STREAM\.(INFO|MSG\.GET|NAMES|LIST)|CONSUMER\.(INFO|NAMES|LIST)|DIRECT\.GET)\b")

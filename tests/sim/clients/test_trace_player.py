@@ -11,13 +11,13 @@ from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Trace, decode
 from refjs.core.types.rng import Rng
 from sim import SCENARIOS, Plan, run
-from sim.clients.scripts import messages_received_by, recorded_scripts, safe_restart_points, scripts_matching
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.pictures.story import describe_script_steps
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, parse_plan
 from sim.scenarios.scenario import Run
 from sim.search.shrinking import shrink
+from sim.traces.adaptation import messages_received_by, recorded_scripts, safe_restart_points, scripts_matching
 from sim.world.setup import Setup
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Mutant, Patch, apply_mutants, mutant_from_patch

@@ -3,7 +3,7 @@
 The expected responses come from a reference server, which is a single in-memory refjs server with no replication, disk
 latency or restarts. The reference server's responses are in turn compared with recorded responses that were verified
 against nats-server. Recorded responses exist for the generated test cases and the stored random traces (see
-``refjs.conform.families.recorded`` and ``sim.clients.recorded_responses``).
+``refjs.conform.families.recorded`` and ``sim.traces.recorded_responses``).
 """
 
 from __future__ import annotations
@@ -32,25 +32,12 @@ from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts, is_se
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from sim.clients.application import Application
-from sim.clients.cluster_scripts import adapt_trace_to_cluster, as_standalone_responses, comparable_step_indexes
 from sim.clients.link import SimulatedLink
-from sim.clients.recorded_responses import load_script_responses
 from sim.clients.requester import RunOverError
-from sim.clients.script_differences import (
-    first_difference,
-    first_expiry_timer_shift_time,
-    first_inactivity_timer_shift_time,
-    first_timing_sensitive_time,
-)
-from sim.clients.script_rules import is_allowed_difference
-from sim.clients.script_steps import (
-    WrongResponse,
-    comparable_responses,
-    describe_wrong_response,
-    played_step_numbers,
-    select_steps,
-)
-from sim.clients.scripts import (
+from sim.histories.records import VectorPlayed
+from sim.plans.actions import SCRIPT_PREFIX, Ending, Play
+from sim.plans.plan import BadPlanError
+from sim.traces.adaptation import (
     ADDED,
     STEP_DOWN,
     Script,
@@ -67,9 +54,22 @@ from sim.clients.scripts import (
     steps_needing_idle_server,
     with_pauses,
 )
-from sim.histories.records import VectorPlayed
-from sim.plans.actions import SCRIPT_PREFIX, Ending, Play
-from sim.plans.plan import BadPlanError
+from sim.traces.clusters import adapt_trace_to_cluster, as_standalone_responses, comparable_step_indexes
+from sim.traces.differences import (
+    first_difference,
+    first_expiry_timer_shift_time,
+    first_inactivity_timer_shift_time,
+    first_timing_sensitive_time,
+)
+from sim.traces.recorded_responses import load_script_responses
+from sim.traces.rules import is_allowed_difference
+from sim.traces.steps import (
+    WrongResponse,
+    comparable_responses,
+    describe_wrong_response,
+    played_step_numbers,
+    select_steps,
+)
 from sim.world.settings import ScriptSettings
 from sim.world.world import EPOCH_NS
 

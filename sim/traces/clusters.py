@@ -18,7 +18,7 @@ from refjs.conform.traces.compare import Observations, json_body_of
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Request, Restart, Step, Trace, has_restarts
-from sim.clients.scripts import has_timers, map_step_stream_config
+from sim.traces.adaptation import has_timers, map_step_stream_config
 
 _STREAM_REQUEST: Final = re.compile(
     r"\$JS\.API\.(?:STREAM\.(?:INFO|PURGE|MSG\.GET|MSG\.DELETE)|CONSUMER\.UNPIN)\.([^.]+)"

@@ -16,7 +16,7 @@ from zipfile import ZIP_LZMA, ZipFile, ZipInfo
 
 from refjs.conform.families.recorded import load_recorded_digests, response_digest, trace_digest_key
 from refjs.conform.traces.compare import Observations
-from sim.clients.scripts import Script
+from sim.traces.adaptation import Script
 
 ARCHIVE: Final = Path(__file__).with_suffix(".zip")
 

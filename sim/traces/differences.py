@@ -23,7 +23,7 @@ from refjs.conform.traces.differences import find_unmatched_messages, first_mism
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error, with_jitter
 from refjs.conform.traces.trace import Request, Restart, Trace, decode
 from refjs.core.types.profile import DEFAULT
-from sim.clients.scripts import STEP_DOWN, has_subsecond_timeouts, has_timers, override_stream_configs
+from sim.traces.adaptation import STEP_DOWN, has_subsecond_timeouts, has_timers, override_stream_configs
 
 _SHIFTS: Final = 4
 _SLIGHT: Final = (12, 12)
