@@ -1,4 +1,4 @@
-"""The full conformance pass, which runs every vector and every recorded script once on fault-free servers.
+"""The full conformance pass, which runs every vector and every recorded trace once on fault-free servers.
 
 A wrong response often appears in only one of thousands of conformance cases. Choosing conformance cases at random would
 repeat many cases before reaching the one that fails.
@@ -21,9 +21,9 @@ from sim.world.setup import Setup, Weather
 _TALKING: Final = "vectors"
 _PLAYING: Final = ("traces", "traces_small")
 _TOGETHER: Final = 40
-"""The number of conformance scripts in one plan.
+"""The number of conformance traces in one plan.
 
-More scripts per plan would make a failing plan slower to shrink. With fewer scripts per plan, most of the time would be
+More traces per plan would make a failing plan slower to shrink. With fewer traces per plan, most of the time would be
 spent starting servers.
 """
 _BETWEEN_MS: Final = 500
@@ -39,7 +39,7 @@ def conformance_plans(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)
     playing = [name for name in _PLAYING if name in scenarios]
     plans = [
         *(plans_for_vectors() if _TALKING in scenarios else ()),
-        *(_build_script_plans(rng, playing) if playing else ()),
+        *(_build_trace_plans(rng, playing) if playing else ()),
     ]
     return sorted(plans, key=lambda _plan: rng.next64())
 
@@ -51,12 +51,12 @@ def plans_for_vectors() -> list[Plan]:
     return [single_vector_plan(entry.vector.id, len(entry.vector.servers) or 1) for entry in vectors_expected_to_pass()]
 
 
-def _build_script_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
-    from sim.traces.adaptation import recorded_scripts  # noqa: PLC0415 - generating all cases takes seconds
+def _build_trace_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
+    from sim.traces.adaptation import list_recorded_traces  # noqa: PLC0415 - generating all cases takes seconds
 
-    scripts, plans = iter(sorted(recorded_scripts(), key=lambda _script: rng.next64())), list[Plan]()
-    while some := list(islice(scripts, _TOGETHER)):
-        playing = Play(FAULT_FREE_MS, "x1", tuple(script.name for script in some), replicas=1)
-        end_ms = 3 * FAULT_FREE_MS + sum(script.trace.end + _BETWEEN_MS for script in some)
+    named_traces, plans = iter(sorted(list_recorded_traces(), key=lambda _: rng.next64())), list[Plan]()
+    while some := list(islice(named_traces, _TOGETHER)):
+        playing = Play(FAULT_FREE_MS, "x1", tuple(named.name for named in some), replicas=1)
+        end_ms = 3 * FAULT_FREE_MS + sum(named.trace.end + _BETWEEN_MS for named in some)
         plans.append(Plan(1, end_ms, (), (playing,), _ALONE, pick_one(rng, scenarios), rng.below(1 << 32)))
     return plans

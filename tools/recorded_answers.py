@@ -1,7 +1,7 @@
-"""``python -m tools.recorded_answers``: record the responses to every script, and their digests.
+"""``python -m tools.recorded_answers``: record the responses to every trace, and their digests.
 
 The command writes ``refjs/conform/families/recorded.txt`` and ``sim/traces/recorded_responses.zip``. It plays the
-scripts that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
+traces that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
 those of nats-server (docs/test-an-implementation/vectors.md).
 """
 
@@ -20,8 +20,8 @@ from refjs.conform.families.recorded import (
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace, has_restarts
-from sim.traces.adaptation import Script, recorded_scripts
-from sim.traces.recorded_responses import load_script_responses, write_archive
+from sim.traces.adaptation import NamedTrace, list_recorded_traces
+from sim.traces.recorded_responses import load_trace_responses, write_archive
 
 
 def answers_to(trace: Trace) -> str:
@@ -34,20 +34,20 @@ def _played(trace: Trace) -> Observations:
 
 
 def main() -> int:
-    """Write both files, and name the scripts whose responses have changed."""
+    """Write both files, and name the traces whose responses have changed."""
     parser = ArgumentParser(prog="python -m tools.recorded_answers", description=__doc__)
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
     again: bool = parser.parse_args().anew
-    known, digests, kept = load_recorded_digests(), dict[str, str](), list[tuple[Script, Observations]]()
-    for script in recorded_scripts():
-        key, responses = trace_digest_key(script.trace), None if again else load_script_responses(script)
-        responses = _played(script.trace) if responses is None else responses
+    known, digests, kept = load_recorded_digests(), dict[str, str](), list[tuple[NamedTrace, Observations]]()
+    for named in list_recorded_traces():
+        key, responses = trace_digest_key(named.trace), None if again else load_trace_responses(named)
+        responses = _played(named.trace) if responses is None else responses
         digest = response_digest(responses)
         digests[key] = digest if again else known.get(key, digest)
         if digest != known.get(key, digest):
-            print(f"other answers: {script.name}")
+            print(f"other answers: {named.name}")
         if digest == digests[key]:
-            kept.append((script, responses))
+            kept.append((named, responses))
     FILE.write_text("".join(f"{key} {digest}\n" for key, digest in digests.items()), encoding="ascii")
     write_archive(kept)
     return 0

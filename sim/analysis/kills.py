@@ -38,5 +38,5 @@ def kill_kind(history: History) -> KillKind:
         return _SILENT
     if plan.setup is not None and plan.setup.routes_end:
         return _NOTICED
-    # From the first kill by a script or a vector on, the routes of every killed server close.
+    # From the first kill by a trace or a vector on, the routes of every killed server close.
     return _UNKNOWN if any(isinstance(each, Play | Converse) for each in plan.clients or ()) else _SILENT

@@ -10,7 +10,7 @@ from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_fro
 from sim.histories.records import Reanswered, VectorPlayed
 from sim.wording import join_with_and
 
-M5: Final = "every conformance vector and every script gets the expected responses"
+M5: Final = "every conformance vector and every trace gets the expected responses"
 M7: Final = "each request gets only one response"
 M8: Final = "a request that was refused never takes effect"
 

@@ -112,7 +112,7 @@ def _find_groups_that_must_have_leader(evidence: Evidence) -> list[str]:
 def _may_be_client_caused_election(evidence: Evidence, group: str, when: Nanos) -> bool:
     """Return whether a client may have caused a group to lack or change its leader at ``when``, after the faults.
 
-    Vectors, scripts and backups create and delete streams, restart servers and ask leaders to step down. A stream that
+    Vectors, traces and backups create and delete streams, restart servers and ask leaders to step down. A stream that
     is created, scaled or moved elects a leader, and a server that leaves a group or the cluster hands over first.
     """
     slack, quiet_at = evidence.bounds.leader_ns, evidence.quiet_at or 0
@@ -139,7 +139,7 @@ def _may_be_client_caused_election(evidence: Evidence, group: str, when: Nanos) 
 
 
 def _is_unplanned_stream_group(evidence: Evidence, group: str) -> bool:
-    """Return whether a group belongs to a stream that a vector, a script or a backup created."""
+    """Return whether a group belongs to a stream that a vector, a trace or a backup created."""
     created = evidence.asked(Action.CREATE_STREAM)
     return group != META and not any(f"/{each.record.target}-" in group for each in created)
 

@@ -20,7 +20,7 @@ from sim.checkers.origins import mirror_and_source_origins
 from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
-from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Survey, Vary
+from sim.plans.actions import TRACE_PREFIX, Backup, Converse, Play, Send, Survey, Vary
 from sim.wording import format_count, join_with_and
 
 _DIGEST_SHOWN: Final = 16
@@ -271,10 +271,10 @@ def check_consumers_within_stream(evidence: Evidence) -> Verdict:
     """R12: check that no consumer has delivered or acknowledged a sequence beyond the end of its stream.
 
     If a consumer's start sequence is beyond the end of the stream, the consumer may be positioned just before that
-    start sequence. The same applies to the sequence in a reset request. The history lacks the requests of scripts, so
+    start sequence. The same applies to the sequence in a reset request. The history lacks the requests of traces, so
     M5 checks their consumers instead.
     """
-    positions = [each for each in evidence.of(Position) if not each.consumer.startswith(SCRIPT_PREFIX)]
+    positions = [each for each in evidence.of(Position) if not each.consumer.startswith(TRACE_PREFIX)]
     findings = [
         format_violation(
             p.at,

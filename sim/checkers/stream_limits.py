@@ -129,7 +129,7 @@ def _find_expired_messages_in_info(evidence: Evidence) -> list[Finding]:
 def check_replica_seqs_and_counts(evidence: Evidence) -> Verdict:
     """P9: check that a replica's first and last sequences never decrease and that its counts are consistent.
 
-    Scripts, vectors and concurrent administrators recreate their streams without a record in the history. Two counts of
+    Traces, vectors and concurrent administrators recreate their streams without a record in the history. Two counts of
     such a stream are not compared, because they may belong to different streams with the same name.
     """
     findings: list[Finding] = []

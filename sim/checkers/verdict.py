@@ -65,7 +65,7 @@ class CheckResult:
 def format_violation(at: Nanos, request: object, *, expected: str, actual: str) -> Finding:
     """Describe a violation as ``<request>: expected <expected>, but at <time>, <actual>``.
 
-    ``request`` names the client's request, the step of a script or the server's action that went wrong. ``at`` is the
+    ``request`` names the client's request, the step of a trace or the server's action that went wrong. ``at`` is the
     time at which the wrong result was seen, and ``actual`` is a clause that states this result.
     """
     return Finding(f"{request}: expected {expected}, but at {seconds(at)}, {actual}")

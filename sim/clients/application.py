@@ -37,11 +37,11 @@ class Operator(Protocol):
         """Whether the servers' clocks started at the time of the clients' clock."""
 
     @property
-    def serves_only_scripts(self) -> bool:
-        """Whether all clients are script players. Only then may a script replace the server's accounts."""
+    def serves_only_traces(self) -> bool:
+        """Whether all clients are trace players. Only then may a trace replace the server's accounts."""
 
     def set_up(self, settings: ScriptSettings | None) -> None:
-        """Give every server the settings of a script at its next start. None restores the plan's settings."""
+        """Give every server the settings of a trace at its next start. None restores the plan's settings."""
 
     def stream_leaders(self) -> list[str]:
         """Return the servers that lead a stream."""

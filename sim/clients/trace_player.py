@@ -1,4 +1,4 @@
-"""A client that plays conformance scripts against simulated servers and checks their responses.
+"""A client that plays conformance traces against simulated servers and checks their responses.
 
 The expected responses come from a reference server, which is a single in-memory refjs server with no replication, disk
 latency or restarts. The reference server's responses are in turn compared with recorded responses that were verified
@@ -35,12 +35,12 @@ from sim.clients.application import Application
 from sim.clients.link import SimulatedLink
 from sim.clients.requester import RunOverError
 from sim.histories.records import VectorPlayed
-from sim.plans.actions import SCRIPT_PREFIX, Ending, Play
+from sim.plans.actions import TRACE_PREFIX, Ending, Play
 from sim.plans.plan import BadPlanError
 from sim.traces.adaptation import (
     ADDED,
     STEP_DOWN,
-    Script,
+    NamedTrace,
     build_step_down_requests,
     has_consumers,
     has_mirrors_or_sources,
@@ -50,8 +50,8 @@ from sim.traces.adaptation import (
     messages_received_by,
     override_stream_configs,
     safe_restart_points,
-    scripts_matching_name,
     steps_needing_idle_server,
+    traces_matching_name,
     with_pauses,
 )
 from sim.traces.clusters import adapt_trace_to_cluster, as_standalone_responses, comparable_step_indexes
@@ -61,7 +61,7 @@ from sim.traces.differences import (
     first_inactivity_timer_shift_time,
     first_timing_sensitive_time,
 )
-from sim.traces.recorded_responses import load_script_responses
+from sim.traces.recorded_responses import load_trace_responses
 from sim.traces.rules import is_allowed_difference
 from sim.traces.steps import (
     WrongResponse,
@@ -84,7 +84,7 @@ _TRANSFER_MS: Final = 60
 _FAILOVER_MS: Final = 400
 """The time allowed for replacing a killed leader, whose peers see its routes close, and for restarting it."""
 _SPARE_MS: Final = 1_000
-"""The time for a script to connect and to clean up."""
+"""The time for a trace to connect and to clean up."""
 _SURVIVING: Final = 3
 """The minimum number of replicas that a stream needs to survive the loss of one replica."""
 _OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
@@ -96,7 +96,7 @@ _RECORDED: Final = "as recorded"
 
 
 class _Pair(NamedTuple):
-    """Two versions of a script: one for the reference server and one for the simulated servers."""
+    """Two versions of a trace: one for the reference server and one for the simulated servers."""
 
     baseline: Trace
     faulted: Trace
@@ -105,8 +105,8 @@ class _Pair(NamedTuple):
 
 
 def expected_play_time_ms(action: Play, *, is_standalone: bool) -> int:
-    """Return the time in ms that ``action`` needs for its scripts if no additional request times out."""
-    traces = [script.trace for pattern in action.scripts for script in scripts_matching_name(action, pattern)]
+    """Return the time in ms that ``action`` needs for its traces if no additional request times out."""
+    traces = [named.trace for pattern in action.scripts for named in traces_matching_name(action, pattern)]
     pauses = sum(
         action.restarts + len(action.restart_before) + sum(isinstance(each, Restart) for each in trace.steps)
         for trace in traces
@@ -123,17 +123,17 @@ def _trace_duration(trace: Trace) -> int:
 
 
 @final
-class ScriptPlayer:
-    """A client that plays conformance scripts one at a time."""
+class TracePlayer:
+    """A client that plays conformance traces one at a time."""
 
     def __init__(self, app: Application, action: Play, number: int) -> None:
-        assert app.operator is not None, "scripts are played only on simulated servers"
+        assert app.operator is not None, "traces are played only on simulated servers"
         self._app = app
         self._operator = app.operator
         self._action = action
         self._number = number
         self._began = 0
-        """The simulated time at which the current script sent its first step."""
+        """The simulated time at which the current trace sent its first step."""
         self._is_standalone = app.operator.is_standalone
         self._recovery_ms = 0 if self._is_standalone else _RECOVERY_MS
         self._tolerance = (
@@ -141,45 +141,43 @@ class ScriptPlayer:
         )
         self._tolerance = _TOLERANCE_MS if self._is_standalone else self._tolerance
         self._is_set_up = False
-        """Whether the servers run with the set-up of a script."""
+        """Whether the servers run with the set-up of a trace."""
 
     def start(self) -> None:
-        """Play the steps of every script that apply to this deployment, and record each result."""
+        """Play the steps of every trace that apply to this deployment, and record each result."""
         action = self._action
         for pattern in action.scripts:
-            scripts = scripts_matching_name(action, pattern)
-            if (action.steps or action.restart_before) and len(scripts) * len(action.scripts) > 1:
-                raise BadPlanError(
-                    f"`play` at {action.at_ms} ms must name one script if it has steps or restart_before"
-                )
+            named_traces = traces_matching_name(action, pattern)
+            if (action.steps or action.restart_before) and len(named_traces) * len(action.scripts) > 1:
+                raise BadPlanError(f"`play` at {action.at_ms} ms must name one trace if it has steps or restart_before")
             try:
-                for script in scripts:
-                    self._play_script(script)
+                for named in named_traces:
+                    self._play_trace(named)
             except RunOverError:
                 return
 
-    def _select_playable_steps(self, script: Script, numbers: Sequence[int]) -> Sequence[int]:
-        """Return those of a script's steps whose responses can be compared on this deployment."""
-        if not script.is_recorded and has_mirrors_or_sources(
-            script.trace
+    def _select_playable_steps(self, named: NamedTrace, numbers: Sequence[int]) -> Sequence[int]:
+        """Return those of a trace's steps whose responses can be compared on this deployment."""
+        if not named.is_recorded and has_mirrors_or_sources(
+            named.trace
         ):  # Each fault replaces their consumers, which it counts.
-            numbers = [n for n in numbers if getattr(script.trace.steps[n - 1], "subject", "") != _ACCOUNT_INFO]
-        steps = select_steps(script.trace, numbers).steps
-        if not self._operator.serves_only_scripts:
+            numbers = [n for n in numbers if getattr(named.trace.steps[n - 1], "subject", "") != _ACCOUNT_INFO]
+        steps = select_steps(named.trace, numbers).steps
+        if not self._operator.serves_only_traces:
             steps = steps[
                 : next((position for position, step in enumerate(steps) if is_server_config_step(step)), len(steps))
             ]
         if self._is_standalone:
             return numbers[: len(steps)]
-        trace = replace(script.trace, steps=steps)
+        trace = replace(named.trace, steps=steps)
         return [numbers[n] for n in comparable_step_indexes(trace, has_exact_clocks=self._operator.has_exact_clocks)]
 
-    def _play_script(self, script: Script) -> None:
-        world, wanted = self._app.world, played_step_numbers(script, self._action)
-        numbers = self._select_playable_steps(script, wanted)
+    def _play_trace(self, named: NamedTrace) -> None:
+        world, wanted = self._app.world, played_step_numbers(named, self._action)
+        numbers = self._select_playable_steps(named, wanted)
         if not numbers:
             return
-        since, pair = world.now, self._build_reference_and_sim_traces(script, numbers)
+        since, pair = world.now, self._build_reference_and_sim_traces(named, numbers)
         baseline, faulted, positions = pair
         restarts = bool(positions) or has_restarts(faulted)
         actual = strip_cluster_details(self._play_and_collect_responses(pair), restarts=restarts)
@@ -191,12 +189,12 @@ class ScriptPlayer:
                 actual = as_standalone_responses(
                     baseline, expected, messages_received_by(faulted.end, actual, expected), self._action.replicas
                 )
-            wrong, count = self._describe_difference(script, pair, expected, actual, known)
-        if wrong is None and self._action.steps and len(wanted) < len(script.trace.steps):
-            wrong = _compare_with_full_script(script, wanted)
+            wrong, count = self._describe_difference(named, pair, expected, actual, known)
+        if wrong is None and self._action.steps and len(wanted) < len(named.trace.steps):
+            wrong = _compare_with_full_trace(named, wanted)
         said = sha256(json.dumps(actual).encode()).hexdigest()[:16]
         skipped = tuple(sorted({*wanted} - {*numbers[:count]}))
-        record = VectorPlayed(world.now, self._action.client, script.name, since, said, skipped=skipped)
+        record = VectorPlayed(world.now, self._action.client, named.name, since, said, skipped=skipped)
         if wrong is not None:
             record = replace(
                 record,
@@ -210,7 +208,7 @@ class ScriptPlayer:
         self._app.history.add(record)
 
     def _describe_difference(
-        self, script: Script, pair: _Pair, expected: Observations, actual: Observations, known: str | None
+        self, named: NamedTrace, pair: _Pair, expected: Observations, actual: Observations, known: str | None
     ) -> tuple[WrongResponse | None, int]:
         """Describe how the simulated responses differ from the reference server's or from the recorded responses.
 
@@ -224,12 +222,12 @@ class ScriptPlayer:
                 return WrongResponse("the connection", "a server that works", str(responses[lane][0]), ""), count
         found = first_difference(baseline, expected, actual, self._tolerance)
         if found is None:
-            return None if known in (None, response_digest(actual)) else _describe_recording_diff(script, actual), count
+            return None if known in (None, response_digest(actual)) else _describe_recording_diff(named, actual), count
         restarts = bool(pair.restarts) or has_restarts(baseline)
         until = first_timing_sensitive_time(
             baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks
         )
-        if pair.restarts and not (script.is_recorded and self._is_standalone):
+        if pair.restarts and not (named.is_recorded and self._is_standalone):
             # The simulated latency adds to a timer's shift, so each of them gets half of the tolerance.
             for find_shift in (first_expiry_timer_shift_time, first_inactivity_timer_shift_time):
                 until = min(until, find_shift(baseline, pair.faulted, min(self._tolerance // 2, TOLERANCE)))
@@ -237,20 +235,20 @@ class ScriptPlayer:
             until = min(until, found.at)
         if until <= found.at:
             return None, sum(step.at < until for step in baseline.steps)
-        return describe_wrong_response(script.trace, found.mismatch, actual, _REFERENCE), count
+        return describe_wrong_response(named.trace, found.mismatch, actual, _REFERENCE), count
 
-    def _build_reference_and_sim_traces(self, script: Script, numbers: Sequence[int]) -> _Pair:
-        """Return two versions of a script's steps, one for the reference server and one for the simulated servers.
+    def _build_reference_and_sim_traces(self, named: NamedTrace, numbers: Sequence[int]) -> _Pair:
+        """Return two versions of a trace's steps, one for the reference server and one for the simulated servers.
 
-        Pauses that let the cluster recover are inserted only into scripts that do not depend on timing.
+        Pauses that let the cluster recover are inserted only into traces that do not depend on timing.
         """
-        action, trace, whole = self._action, select_steps(script.trace, numbers), script.trace
+        action, trace, whole = self._action, select_steps(named.trace, numbers), named.trace
         has_pauses = (
-            script.is_recorded
+            named.is_recorded
             and restart_or_timing_requirement(whole) is Need.NOTHING
             and not has_subsecond_timeouts(whole)
         )
-        is_timed = not has_pauses if script.is_recorded else has_timers(whole)
+        is_timed = not has_pauses if named.is_recorded else has_timers(whole)
         if not self._is_standalone:
             trace = adapt_trace_to_cluster(self._extend_restarts_for_election(trace), action.replicas)
             trace = with_pauses(trace, steps_needing_idle_server(trace), _RECOVERY_MS) if has_pauses else trace
@@ -295,9 +293,9 @@ class ScriptPlayer:
         return _Pair(with_pauses(trace, positions, takes), with_pauses(trace, positions, takes, fault), positions)
 
     def _servers_to_power_off(self, trace: Trace) -> Sequence[str]:
-        """Return the servers that should lose power when the script restarts the servers.
+        """Return the servers that should lose power when the trace restarts the servers.
 
-        If the script uses consumers or asynchronous persistence, a standalone server is restarted without a power
+        If the trace uses consumers or asynchronous persistence, a standalone server is restarted without a power
         failure. A standalone server does not guarantee that their state survives a power failure.
         """
         servers = self._app.servers
@@ -319,7 +317,7 @@ class ScriptPlayer:
             # Recurring schedules fire on whole seconds. The reference server begins a trace on a whole second too.
             link.wait_for_whole_second()
         trace = replace(pair.faulted, end=pair.faulted.end + (0 if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS))
-        prefix = f"{SCRIPT_PREFIX}{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
+        prefix = f"{TRACE_PREFIX}{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
         are_added = iter([step.client == ADDED for step in trace.steps if isinstance(step, Restart)])
 
         def restart(step: Restart) -> None:
@@ -335,7 +333,7 @@ class ScriptPlayer:
                 wipe = self._action.ending is Ending.LOST_DISK
                 link.restart_all_servers(step.takes * MILLISECOND, self._servers_to_power_off(trace), wipe=wipe)
 
-        if len(self._action.scripts) == 1:  # The script deletes its streams before the final audit.
+        if len(self._action.scripts) == 1:  # The trace deletes its streams before the final audit.
             self._app.world.after(trace.end * MILLISECOND, self._operator.compare_replicas)
         try:
             (recording,) = play(link, [trace], [prefix], EPOCH_NS, restart)
@@ -347,23 +345,23 @@ class ScriptPlayer:
         return {lane: heard for lane, heard in normalize_recording(recording).items() if not lane.startswith(STEP_DOWN)}
 
 
-def _describe_recording_diff(script: Script, actual: Observations) -> WrongResponse:
-    """Describe the first difference between a script's responses and the recorded ones, whose digests differ."""
-    responses = load_script_responses(script)
+def _describe_recording_diff(named: NamedTrace, actual: Observations) -> WrongResponse:
+    """Describe the first difference between a trace's responses and the recorded ones, whose digests differ."""
+    responses = load_trace_responses(named)
     mismatch = None if responses is None else compare_observations(responses, actual, ANY_TIME)
     if mismatch is None:
         return WrongResponse("the responses", "the recorded digest", f"the digest {response_digest(actual)}", "")
-    return describe_wrong_response(script.trace, mismatch, actual, _RECORDED)
+    return describe_wrong_response(named.trace, mismatch, actual, _RECORDED)
 
 
-def _compare_with_full_script(script: Script, numbers: Sequence[int]) -> WrongResponse | None:
-    """Compare the reference server's responses to some steps of a script with the responses to the whole script."""
-    responses = load_script_responses(script)
+def _compare_with_full_trace(named: NamedTrace, numbers: Sequence[int]) -> WrongResponse | None:
+    """Compare the reference server's responses to some steps of a trace with the responses to the whole trace."""
+    responses = load_trace_responses(named)
     if responses is None:
         return None
     heard = strip_cluster_details(
-        refjs_replies_or_error(select_steps(script.trace, numbers)), restarts=has_restarts(script.trace)
+        refjs_replies_or_error(select_steps(named.trace, numbers)), restarts=has_restarts(named.trace)
     )
-    expected, actual = comparable_responses(script.trace, numbers, responses, heard)
+    expected, actual = comparable_responses(named.trace, numbers, responses, heard)
     mismatch = compare_observations(expected, actual, ANY_TIME)
-    return None if mismatch is None else describe_wrong_response(script.trace, mismatch, actual, _RECORDED)
+    return None if mismatch is None else describe_wrong_response(named.trace, mismatch, actual, _RECORDED)

@@ -69,7 +69,7 @@ from sim.plans.actions import (
 from sim.plans.plan import BadPlanError
 
 if TYPE_CHECKING:
-    from sim.clients.trace_player import ScriptPlayer
+    from sim.clients.trace_player import TracePlayer
     from sim.clients.vector_client import VectorClient
 
 Client: TypeAlias = (
@@ -101,7 +101,7 @@ class Workload:
         self._awaited = {_name_created_by_action(action) for action in actions} - {""}
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
-        self._vector_clients: deque[VectorClient | ScriptPlayer | BackupClient | ConcurrentAdmin | Surveyor] = deque()
+        self._vector_clients: deque[VectorClient | TracePlayer | BackupClient | ConcurrentAdmin | Surveyor] = deque()
 
     def start(self) -> None:
         """Schedule every action of the plan."""
@@ -174,9 +174,9 @@ class Workload:
         elif isinstance(action, Survey):
             self._vector_clients.append(Surveyor(self._app, action, number))
         elif isinstance(action, Play):
-            from sim.clients.trace_player import ScriptPlayer  # noqa: PLC0415 - few runs need refjs.conform
+            from sim.clients.trace_player import TracePlayer  # noqa: PLC0415 - few runs need refjs.conform
 
-            self._vector_clients.append(ScriptPlayer(self._app, action, number))
+            self._vector_clients.append(TracePlayer(self._app, action, number))
         else:
             from sim.clients.vector_client import VectorClient  # noqa: PLC0415 - few runs need the corpus
 

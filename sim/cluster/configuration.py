@@ -36,7 +36,7 @@ class Configuration:
         self.account: AccountSettings | None = None
         """The account settings, or ``None`` if the server has no users or accounts configured."""
         self.script: ScriptSettings | None = None
-        """The settings of a script's set-up, which replace the accounts and the limits."""
+        """The settings of a trace's set-up, which replace the accounts and the limits."""
 
     def apply_settings(self, settings: Settings) -> SecurityChanged | None:
         """Apply new settings, and return the reload event to deliver to a running server, if any."""

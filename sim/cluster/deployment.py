@@ -129,7 +129,7 @@ class Served(ABC):
         self._backends = {name: [name] for name in setup.server_names}
         """The servers behind each address that clients connect to, in round-robin order."""
         self.has_exact_clocks = setup.exact_clocks or self.is_standalone
-        self.serves_only_scripts = all(isinstance(action, Play) for action in actions)
+        self.serves_only_traces = all(isinstance(action, Play) for action in actions)
 
     @property
     @abstractmethod
@@ -205,7 +205,7 @@ class Served(ABC):
 
     @abstractmethod
     def set_up(self, settings: ScriptSettings | None) -> None:
-        """Give every server the settings of a script at its next start. None restores the plan's settings."""
+        """Give every server the settings of a trace at its next start. None restores the plan's settings."""
 
     def stream_leaders(self) -> list[str]:
         """Return the servers that lead a stream."""

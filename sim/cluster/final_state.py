@@ -13,7 +13,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.histories.history import History
 from sim.histories.records import Listed, Observed, Placed, Position, Sized
-from sim.plans.actions import SCRIPT_PREFIX
+from sim.plans.actions import TRACE_PREFIX
 from sim.world.world import EPOCH_NS
 
 _MOMENT: Final = SECOND
@@ -90,9 +90,9 @@ def _list_replicas(brokers: Mapping[str, Broker]) -> Iterator[tuple[str, str, st
 
 
 def _stream_name_in_history(assignment: AssignStream) -> str:
-    """Return a stream's name in the history. The accounts of a script may have streams with the same name."""
+    """Return a stream's name in the history. The accounts of a trace may have streams with the same name."""
     account, name = assignment.account, assignment.name
-    return f"{name} of {account}" if account.startswith(SCRIPT_PREFIX) else name
+    return f"{name} of {account}" if account.startswith(TRACE_PREFIX) else name
 
 
 def _list_accounts(broker: Broker) -> list[AccountStreams]:

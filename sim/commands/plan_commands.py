@@ -240,7 +240,7 @@ def _print_shrunk_plan(failing: Run, best: Run, out: Path | None) -> None:
     console = make_console(soft_wrap=True)
     print_headline(console, best.result.kind, describe_result(best.result))
     console.print(f"Reduced {_describe_plan_size(failing.plan)} to {_describe_plan_size(best.plan)}:", style="bold")
-    for line in (*in_words(best.plan), *story.describe_script_steps(best.plan)):
+    for line in (*in_words(best.plan), *story.describe_trace_steps(best.plan)):
         console.print(f"  {escape_control_chars(line)}")
     for paragraph in story.describe_run(best.history, best.result)[-2:]:
         console.print(escape_control_chars(paragraph))

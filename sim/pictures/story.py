@@ -115,7 +115,7 @@ def describe_run(history: History, result: CheckResult) -> list[str]:
     if evidence.quiet_at is not None and (plan is None or plan.faults):
         lines.append(f"{_format_time_prefix(evidence.quiet_at)} all faults are healed.")
     lines += [kills.explanation] if kills.explanation else []
-    lines += describe_script_steps(plan)
+    lines += describe_trace_steps(plan)
     return [*lines, _summarize_publish_outcomes(evidence, plan), _describe_verdict(result)]
 
 
@@ -159,12 +159,12 @@ def _describe_real_run_event(mark: Marked, plan: Plan) -> str:
             return f"{mark.server} {_REAL_EVENTS[mark.mark]}".strip() if mark.mark in _REAL_EVENTS else ""
 
 
-def describe_script_steps(plan: Plan | None) -> list[str]:
-    """Return a line for each step of the scripts that a shrunk plan plays in part."""
+def describe_trace_steps(plan: Plan | None) -> list[str]:
+    """Return a line for each step of the traces that a shrunk plan plays in part."""
     excerpts = [each for each in (plan and plan.clients) or () if isinstance(each, Play) and each.steps]
     if not excerpts:
         return []
-    from sim.traces.steps import describe_steps  # noqa: PLC0415 - the scripts are slow to load
+    from sim.traces.steps import describe_steps  # noqa: PLC0415 - the traces are slow to load
 
     return [f"{action.client}, {line}" for action in excerpts for line in describe_steps(action)]
 
@@ -288,8 +288,8 @@ def _summarize_publish_outcomes(evidence: Evidence, plan: Plan | None) -> str:
     """Return a summary of the publish outcomes and the deliveries."""
     became = Counter(fate for stream in evidence.publishes for fate in publish_outcomes(evidence, stream))
     if not became:
-        has_scripts = plan is not None and any(isinstance(each, Play | Converse) for each in plan.clients or ())
-        return f"Nothing was published{' outside of scripts' if has_scripts else ''}.{_describe_deliveries(evidence)}"
+        has_traces = plan is not None and any(isinstance(each, Play | Converse) for each in plan.clients or ())
+        return f"Nothing was published{' outside of traces' if has_traces else ''}.{_describe_deliveries(evidence)}"
     stored = became[PublishOutcome.ACKNOWLEDGED] + became[PublishOutcome.RETRIED]
     kept = (
         "acknowledged and stored"

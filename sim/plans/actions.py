@@ -19,8 +19,8 @@ STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"
 ADMINISTRATOR: Final = "admin"
 """The endpoint name of the client that creates and updates streams and consumers."""
-SCRIPT_PREFIX: Final = "xsmq"
-"""The start of the names of a script's streams and accounts."""
+TRACE_PREFIX: Final = "xsmq"
+"""The start of the names of a trace's streams and accounts."""
 RECORDED_TRACES: Final = 1_000
 """The number of stored random traces of each kind. They have recorded responses (``sim.traces.adaptation``)."""
 
@@ -39,11 +39,11 @@ class Ids(StrEnum):
 
 @unique
 class Ending(StrEnum):
-    """Selects how the servers are stopped when a script restarts them."""
+    """Selects how the servers are stopped when a trace restarts them."""
 
     KILL = "kill"
     POWER = "power"
-    """The servers lose their unsynced writes. If the script uses consumers, a standalone server is killed instead."""
+    """The servers lose their unsynced writes. If the trace uses consumers, a standalone server is killed instead."""
     LOST_DISK = "lost_disk"
     """The servers are killed. If the streams have three or more replicas, one server restarts with an empty disk."""
     KILL_LEADER = "kill_leader"
@@ -314,13 +314,13 @@ class Converse(_Action, tag="converse", frozen=True):
 
 @final
 class Play(_Action, tag="play", frozen=True):
-    """A client runs conformance scripts, and every response must match that of a single fault-free server.
+    """A client runs conformance traces, and every response must match that of a single fault-free server.
 
     ``scripts`` names generated cases, such as ``streams/limits/*``, trace files, such as ``bug.json``, or random
     traces, such as ``random/7``, ``random/streams/7`` and ``random/consumers/7``. ``replicas`` sets the replica count
-    of the scripts' streams. If ``restarts`` is n, the servers are restarted up to n times per script while the client
+    of the traces' streams. If ``restarts`` is n, the servers are restarted up to n times per trace while the client
     is idle. ``ending`` selects how the servers are stopped. If all of them stop, the streams use file storage. The
-    shrinker writes two more fields for an action with one script: ``steps`` lists the steps to play, counted from 1,
+    shrinker writes two more fields for an action with one trace: ``steps`` lists the steps to play, counted from 1,
     and ``restart_before`` lists steps before which the servers restart if the client is idle.
     """
 
@@ -563,7 +563,7 @@ def _describe_test_action(action: Examination) -> str:
         case Converse():
             return f"runs {format_count(len(action.vectors), 'conformance vector')}"
         case Play():
-            return _describe_script_action(action)
+            return _describe_trace_action(action)
         case Backup():
             before = f" after {format_count(action.damaged, 'corrupted attempt')}" if action.damaged else ""
             how = " compressed" if action.compressed else ""
@@ -656,13 +656,13 @@ def _describe_ack_behaviour(work: Work) -> str:
     return slowly + "".join(f", {words}" for often, words in manners if often)
 
 
-def _describe_script_action(action: Play) -> str:
-    scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
+def _describe_trace_action(action: Play) -> str:
+    names = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} traces"
     steps = f"{format_count(len(action.steps), 'step')} of " if action.steps else ""
-    times = [f"{format_count(action.restarts, 'time')} per script"] if action.restarts else []
+    times = [f"{format_count(action.restarts, 'time')} per trace"] if action.restarts else []
     times += [f"before step {number}" for number in action.restart_before]
     restarts = f", and {_ENDINGS[action.ending]} {' and '.join(times)}" if times else ""
-    return f"plays {steps}{scripts} with {_format_replica_count(action.replicas)}{restarts}"
+    return f"plays {steps}{names} with {_format_replica_count(action.replicas)}{restarts}"
 
 
 def _format_replica_count(number: int) -> str:

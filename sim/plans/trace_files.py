@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from sim.plans.actions import Action, Play
 
 SUFFIX: Final = ".json"
-"""The suffix by which a script's name is recognised as the path of a trace file."""
+"""The suffix by which a trace's name is recognised as the path of a trace file."""
 
 
 class BadTraceError(Exception):

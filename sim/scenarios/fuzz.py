@@ -51,7 +51,7 @@ from sim.scenarios.plan_generator import (
     generate_complete_plan,
     generate_fault_free_plan,
     plan_names_and_time_range,
-    random_script_name,
+    random_trace_name,
     with_event_triggered_fault,
     with_random_fault,
 )
@@ -66,7 +66,7 @@ _PASSING_MS: Final = 1_000
 _LAST_MS: Final = 90_000
 """The time by which all conformance vectors have finished."""
 _NEAR_NS: Final = 50_000
-"""The low network latency that a cluster needs to keep up with scripts, which send a request every 12 ms."""
+"""The low network latency that a cluster needs to keep up with traces, which send a request every 12 ms."""
 _CASES: Final = 24
 _TRACES: Final = 3
 """The number of random conformance traces that a standalone server executes in one run.
@@ -78,12 +78,12 @@ _RESCUED_MS: Final = 20_000
 _ROUNDS: Final = 50
 _STABLE_MS: Final = 8_000
 """The time for all streams to finish moving to their assigned servers."""
-_SCRIPT_MS: Final = 1_500
+_TRACE_MS: Final = 1_500
 _RESTART_MS: Final = 3_000
 _LONGEST_MS: Final = 30_000
-"""The time that the longest conformance scripts take, in milliseconds.
+"""The time that the longest conformance traces take, in milliseconds.
 
-Runs on a cluster do not wait for the longest scripts, because simulating an idle cluster is expensive.
+Runs on a cluster do not wait for the longest traces, because simulating an idle cluster is expensive.
 """
 _DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, StaleRestore, MisdirectedWrites, LostDisk)
 
@@ -136,12 +136,12 @@ def conformance_vector_scenario() -> Scenario:
 
 
 def conformance_trace_scenario() -> Scenario:
-    """Return the scenario that verifies that replication and restarts do not change the responses to scripts."""
+    """Return the scenario that verifies that replication and restarts do not change the responses to traces."""
     return Scenario(
         "traces",
-        "Clusters and restarted servers run conformance scripts. Do they respond like one fault-free server?",
+        "Clusters and restarted servers run conformance traces. Do they respond like one fault-free server?",
         partial(_deploy_cluster_or_standalone, as_served=True),
-        _generate_script_plan,
+        _generate_trace_plan,
         clients=(),
     )
 
@@ -187,17 +187,15 @@ def _small_and_judged() -> Iterator[None]:
         yield
 
 
-def plan_with_scripts(
-    plan: Plan, names: tuple[str, ...], traces: Mapping[str, dict[str, object]] | None = None
-) -> Plan:
-    """Return a copy of a ``conformance_trace_scenario`` plan that runs the named scripts and lasts until they finish.
+def plan_with_traces(plan: Plan, names: tuple[str, ...], traces: Mapping[str, dict[str, object]] | None = None) -> Plan:
+    """Return a copy of a ``conformance_trace_scenario`` plan that runs the named traces and lasts until they finish.
 
-    ``traces`` holds the content of the scripts that are trace files.
+    ``traces`` holds the content of the trace files among them.
     """
     (playing,) = plan.clients or ()
     assert isinstance(playing, Play)
     is_alone = plan.setup is not None and plan.setup.servers == 1
-    each_ms = _SCRIPT_MS + (0 if is_alone else _RESTART_MS * playing.restarts)
+    each_ms = _TRACE_MS + (0 if is_alone else _RESTART_MS * playing.restarts)
     end_ms = 2 * FAULT_FREE_MS + each_ms * len(names) + (_LONGEST_MS if is_alone else _RESTART_MS)
     return replace(plan, clients=(replace(playing, scripts=names, traces=dict(traces or {})),), end_ms=end_ms)
 
@@ -212,10 +210,10 @@ def single_trace_plan(playing: Play, servers: int, snapshot_entries: int = 10, s
     end_ms = (
         playing.at_ms + spare_ms + expected_play_time_ms(playing, is_standalone=servers == 1) + DRAIN_NS // MILLISECOND
     )
-    return Plan(1, end_ms, (), (playing,), _build_setup_for_scripts(servers, snapshot_entries), "traces")
+    return Plan(1, end_ms, (), (playing,), _build_setup_for_traces(servers, snapshot_entries), "traces")
 
 
-def _build_setup_for_scripts(servers: int, snapshot_entries: int) -> Setup:
+def _build_setup_for_traces(servers: int, snapshot_entries: int) -> Setup:
     setup = Setup(servers, _NEAR_NS, Weather(_NEAR_NS // 5), routes_end=True, quicker=8)
     return replace(setup, snapshot_entries=snapshot_entries, exact_clocks=servers > 1)
 
@@ -264,20 +262,20 @@ def _generate_disk_damage_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return replace(plan, faults=tuple(faults), end_ms=plan.end_ms + TIMEOUT // MILLISECOND)
 
 
-def _generate_script_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Generate a plan with a random cluster size, number of restarts and mix of scripts."""
+def _generate_trace_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Generate a plan with a random cluster size, number of restarts and mix of traces."""
     from sim.traces.adaptation import case_names_by_title  # noqa: PLC0415 - generating all cases takes seconds
 
     del servers
     count, entries = pick_one(rng, (1, 1, 1, 3)), pick_one(rng, (3, 10))
-    setup = _build_setup_for_scripts(count, entries)
+    setup = _build_setup_for_traces(count, entries)
     restarts = pick_one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(3)
     names = [pick_one(rng, pick_one(rng, case_names_by_title())) for _ in range(_CASES // count)]
-    names += [random_script_name(rng) for _ in range(_TRACES // count)]
+    names += [random_trace_name(rng) for _ in range(_TRACES // count)]
     replicas = pick_one(rng, (1, count, count))
     ending = pick_one(rng, tuple(Ending) if replicas > 1 else (Ending.KILL, Ending.POWER))
     playing = Play(FAULT_FREE_MS, "x1", (), replicas, restarts, ending if restarts else Ending.KILL)
-    return plan_with_scripts(Plan(1, 2, (), (playing,), setup), tuple(names))
+    return plan_with_traces(Plan(1, 2, (), (playing,), setup), tuple(names))
 
 
 def _generate_vector_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:

@@ -206,7 +206,7 @@ def generate_backup_action(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
     return Backup(at_ms, "x1", _STREAMS[0], consumers=consumers, compressed=is_compressed, damaged=damaged)
 
 
-def random_script_name(rng: Rng) -> str:
+def random_trace_name(rng: Rng) -> str:
     """Return the name of a new random trace, or sometimes of a stored one that has recorded responses."""
     if rng.below(3):
         return f"random/{rng.below(1 << 32)}"

@@ -12,7 +12,7 @@ from refjs.core.types.units import MILLISECOND, Nanos
 from sim.world.world import StuckError, World
 
 STALL_SECONDS: Final = 30.0
-"""The CPU time in which a run must advance. Generating all scripts, the longest honest step, needs a quarter of it."""
+"""The CPU time in which a run must advance. Generating all traces, the longest honest step, needs a quarter of it."""
 _PROGRESS_NS: Final[Nanos] = 10 * MILLISECOND
 """Timers that follow each other by a nanosecond would also keep a run from ending."""
 _SERVERS: Final = 10

@@ -2,7 +2,7 @@
 
 A smaller plan is accepted if its run has the same verdict and violates the same property as the original run. The
 shrinker first ends the run just after the violation, which makes later attempts cheap. The shrinker then removes whole
-faults and client actions. If a script fails, the shrinker keeps only that script and then removes its steps and its
+faults and client actions. If a trace fails, the shrinker keeps only that trace and then removes its steps and its
 restarts, as long as the same field of the same response stays wrong.
 
 Removing a fault or action changes the simulated network's later random choices. If a removal makes the failure
@@ -121,7 +121,7 @@ def plan_size(plan: Plan) -> tuple[int, int, int, int]:
     return (
         len(plan.faults),
         sum(map(_max_publish_count, actions)),
-        sum(max(1, len(_script_or_vector_names(a))) for a in actions),
+        sum(max(1, len(_trace_or_vector_names(a))) for a in actions),
         plan.end_ms + lasting,
     )
 
@@ -129,8 +129,8 @@ def plan_size(plan: Plan) -> tuple[int, int, int, int]:
 def _measure_plan(plan: Plan) -> tuple[int, ...]:
     """Return a plan's size, followed by tie-breakers.
 
-    They count the random restarts in scripts, the scripts that are played whole, the selected steps and restarts of the
-    other scripts, and the configuration settings and event-triggered faults.
+    They count the random restarts in traces, the traces that are played whole, the selected steps and restarts of the
+    other traces, and the configuration settings and event-triggered faults.
     """
     plays = [each for each in plan.clients or () if isinstance(each, Play)]
     configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
@@ -154,8 +154,8 @@ def _max_publish_count(action: Action) -> int:
             return 0
 
 
-def _script_or_vector_names(action: Action) -> tuple[str, ...]:
-    """Return the names of the scripts or conformance vectors that an action runs."""
+def _trace_or_vector_names(action: Action) -> tuple[str, ...]:
+    """Return the names of the traces or conformance vectors that an action runs."""
     return action.scripts if isinstance(action, Play) else action.vectors if isinstance(action, Converse) else ()
 
 
@@ -234,7 +234,7 @@ class _Search:
             return None
         if not self.failure.is_reproduced_by(outcome.result):
             return None
-        # The steps that remain of a script could get another wrong response for an unrelated reason.
+        # The steps that remain of a trace could get another wrong response for an unrelated reason.
         is_excerpt = any(isinstance(action, Play) and action.steps for action in plan.clients or ())
         if (
             is_excerpt
@@ -301,21 +301,21 @@ def _try_fewer_faults(best: Run, quiet_ms: int) -> Steps:
     return _try_removals([("fault", at) for at in range(len(best.plan.faults))], partial(without_parts, best.plan))
 
 
-def _try_fewer_scripts(best: Run, quiet_ms: int) -> Steps:
-    """Try to keep only the script or vector that failed, or else the first or second half of the list."""
+def _try_fewer_traces(best: Run, quiet_ms: int) -> Steps:
+    """Try to keep only the trace or vector that failed, or else the first or second half of the list."""
     del quiet_ms
     wrong = [talk for talk in best.history.of(VectorPlayed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
-        for less in _yield_variants_with_fewer_scripts(action, wrong):
+        for less in _yield_variants_with_fewer_traces(action, wrong):
             smaller = yield _replace_action(best.plan, index, less)
             if smaller is not None:
                 best = smaller
                 break
 
 
-def _yield_variants_with_fewer_scripts(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
-    """Yield variants of an action that run fewer scripts or vectors, or that fix the positions of random restarts."""
-    names = _script_or_vector_names(action)
+def _yield_variants_with_fewer_traces(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
+    """Yield variants of an action that run fewer traces or vectors, or that fix the positions of random restarts."""
+    names = _trace_or_vector_names(action)
     if isinstance(action, Play) and action.restarts:
         for talk in wrong:
             if talk.client == action.client:
@@ -326,20 +326,20 @@ def _yield_variants_with_fewer_scripts(action: Action, wrong: list[VectorPlayed]
 
 
 def _list_wrong_responses(outcome: Run) -> list[tuple[str, str]]:
-    """Return the script and the location of each wrong response in a run."""
+    """Return the trace and the location of each wrong response in a run."""
     return [(talk.vector, talk.place) for talk in outcome.history.of(VectorPlayed) if talk.place]
 
 
 def _try_fewer_steps(best: Run, quiet_ms: int) -> Steps:
-    """Try to remove the restarts and the steps of each action that plays one script, later steps first."""
+    """Try to remove the restarts and the steps of each action that plays one trace, later steps first."""
     del quiet_ms
     actions, parts = list(best.plan.clients or ()), list[Part]()
     for index, action in enumerate(actions):
         if isinstance(action, Play):
-            from sim.traces.steps import single_script_of_action, with_explicit_step_list  # noqa: PLC0415 - the scripts are slow to load
+            from sim.traces.steps import single_trace_of_action, with_explicit_step_list  # noqa: PLC0415 - the traces are slow to load
 
-            if (script := single_script_of_action(action)) is not None:
-                actions[index] = play = with_explicit_step_list(script, action)
+            if (named := single_trace_of_action(action)) is not None:
+                actions[index] = play = with_explicit_step_list(named, action)
                 parts += [(f"restart {number}", index) for number in play.restart_before]
                 parts += [(f"step {number}", index) for number in reversed(play.steps)]
 
@@ -496,7 +496,7 @@ def _replace_action(plan: Plan, index: int, action: Action) -> Plan:
 
 
 _OF_LINES: Final = (
-    _try_fewer_scripts,
+    _try_fewer_traces,
     _try_earlier_end,
     _drop_unstarted_actions,
     _try_fewer_faults,

@@ -1,4 +1,4 @@
-"""Adapts conformance scripts for simulation by adding replicas and restarts, which must not change any response."""
+"""Adapts conformance traces for simulation by adding replicas and restarts, which must not change any response."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ from sim.plans.plan import BadPlanError
 from sim.traces.lagging_mirrors import find_lagging_mirror_positions
 
 ADDED: Final = "simulator"
-"""The client of a restart that the simulator has added to a script."""
+"""The client of a restart that the simulator has added to a trace."""
 STEP_DOWN: Final = "step down"
-"""The prefix of the lanes of the step-down requests that the simulator adds to a script."""
+"""The prefix of the lanes of the step-down requests that the simulator adds to a trace."""
 
 _RANDOM: Final = re.compile(r"random/(?:(streams|consumers)/)?(\d{1,18})")
 _PRESETS: Final[Mapping[str | None, Mapping[str, bool]]] = {None: {}, "streams": STREAMS, "consumers": CONSUMERS}
@@ -74,13 +74,13 @@ _HANDED_OVER: Final = re.compile(rb"\+NXT|pinned_client|\$FI")
 _REFUSED_SUB: Final = re.compile(r"Permissions Violation for Subscription|maximum subscriptions exceeded")
 
 
-class Script(NamedTuple):
-    """A named conformance script, which is a generated case, a random trace or a trace file."""
+class NamedTrace(NamedTuple):
+    """A named conformance trace, which is a generated case, a random trace or a trace file."""
 
     name: str
     trace: Trace
     is_recorded: bool = True
-    """Whether the script is part of refjs and has recorded responses."""
+    """Whether the trace is part of refjs and has recorded responses."""
 
 
 @cache
@@ -106,33 +106,33 @@ def cases_with_same_title(name: str) -> Sequence[str]:
     return next((names for names in case_names_by_title() if name in names), [name])
 
 
-def scripts_matching_name(action: Play, pattern: str) -> list[Script]:
-    """Return the scripts that one name of ``action`` selects. The action's own traces take precedence."""
+def traces_matching_name(action: Play, pattern: str) -> list[NamedTrace]:
+    """Return the traces that one name of ``action`` selects. The action's own traces take precedence."""
     if pattern not in action.traces:
-        return scripts_matching(pattern)
+        return traces_matching(pattern)
     try:
-        return [Script(pattern, decode(msgspec.json.encode(action.traces[pattern]), pattern), is_recorded=False)]
+        return [NamedTrace(pattern, decode(msgspec.json.encode(action.traces[pattern]), pattern), is_recorded=False)]
     except TraceError as error:
         raise BadPlanError(str(error).removesuffix(".")) from error
 
 
 def is_randomly_generated(name: str) -> bool:
-    """Return whether a script is drawn by the generator, so that its steps depend on the version of refjs."""
+    """Return whether a trace is drawn by the generator, so that its steps depend on the version of refjs."""
     return _RANDOM.fullmatch(name) is not None
 
 
-def scripts_matching(pattern: str) -> list[Script]:
-    """Return the scripts whose names match a pattern. Raise ``BadPlanError`` if no script matches."""
+def traces_matching(pattern: str) -> list[NamedTrace]:
+    """Return the traces whose names match a pattern. Raise ``BadPlanError`` if no trace matches."""
     if drawn := _RANDOM.fullmatch(pattern):
-        return [Script(pattern, generate_trace(0, int(drawn[2]), _PRESETS[drawn[1]]).trace, is_recorded=False)]
+        return [NamedTrace(pattern, generate_trace(0, int(drawn[2]), _PRESETS[drawn[1]]).trace, is_recorded=False)]
     if (stored := _RECORDED.fullmatch(pattern)) and int(stored[2]) < RECORDED_TRACES:
-        return [Script(pattern, decode(_read_archived_traces(stored[1])[int(stored[2])]))]
+        return [NamedTrace(pattern, decode(_read_archived_traces(stored[1])[int(stored[2])]))]
     if pattern in generated_cases_by_name():
-        return [Script(pattern, generated_cases_by_name()[pattern].trace)]
+        return [NamedTrace(pattern, generated_cases_by_name()[pattern].trace)]
     matches = re.compile(translate(pattern)).match
-    found = [Script(name, case.trace) for name, case in generated_cases_by_name().items() if matches(name)]
+    found = [NamedTrace(name, case.trace) for name, case in generated_cases_by_name().items() if matches(name)]
     if not found:
-        raise BadPlanError(f"no script matches {pattern!r}: try 'streams/limits/*', 'random/1' or a .json file")
+        raise BadPlanError(f"no trace matches {pattern!r}: try 'streams/limits/*', 'random/1' or a .json file")
     return found
 
 
@@ -142,10 +142,10 @@ def _read_archived_traces(kind: str) -> Sequence[bytes]:
         return archive.read(kind).splitlines()
 
 
-def recorded_scripts() -> list[Script]:
-    """Return the scripts that have recorded responses: all generated cases and the stored random traces."""
+def list_recorded_traces() -> list[NamedTrace]:
+    """Return the traces that have recorded responses: all generated cases and the stored random traces."""
     stored = [f"recorded/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
-    return [script for pattern in ("*", *stored) for script in scripts_matching(pattern)]
+    return [named for pattern in ("*", *stored) for named in traces_matching(pattern)]
 
 
 def has_timers(trace: Trace) -> bool:
@@ -190,7 +190,7 @@ def map_step_stream_config(step: Step, change: Callable[[dict[str, Json]], Json]
 
 
 def steps_needing_idle_server(trace: Trace) -> list[int]:
-    """Return the indexes of the script steps that assume the server has finished all background work."""
+    """Return the indexes of the trace steps that assume the server has finished all background work."""
     return [
         position
         for position, step in enumerate(trace.steps)
@@ -199,7 +199,7 @@ def steps_needing_idle_server(trace: Trace) -> list[int]:
 
 
 def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool = False) -> list[int]:
-    """Return the positions in a script at which a restart (or a step-down, if ``is_handover``) changes no response.
+    """Return the positions in a trace at which a restart (or a step-down, if ``is_handover``) changes no response.
 
     ``heard`` holds the responses from a run without restarts. A restart is safe if no pull request is waiting, no
     publish batch is open, no mirror would skip sequences, and no memory-only state has been created. A handover keeps

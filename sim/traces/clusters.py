@@ -1,6 +1,6 @@
 """Accounts for the documented differences between a cluster and a standalone server.
 
-``adapt_trace_to_cluster`` removes the parts of a script that only one of them accepts. ``as_standalone_responses``
+``adapt_trace_to_cluster`` removes the parts of a trace that only one of them accepts. ``as_standalone_responses``
 converts the responses in which a refjs cluster follows a nats-server cluster.
 """
 

@@ -1,4 +1,4 @@
-"""Finds the earliest wrong response to a script, and the time from which its responses depend on exact timing."""
+"""Finds the earliest wrong response to a trace, and the time from which its responses depend on exact timing."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _SHORT_INACTIVITY: Final = re.compile(rb'"inactive_threshold":[1-9]\d{0,9}\b')
 
 
 class Difference(NamedTuple):
-    """A mismatch, and the time in ms since the script began at which it first shows."""
+    """A mismatch, and the time in ms since the trace began at which it first shows."""
 
     at: int
     mismatch: Mismatch

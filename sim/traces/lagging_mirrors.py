@@ -1,4 +1,4 @@
-"""Finds the steps of a script before which a mirror is behind the first sequence of its origin.
+"""Finds the steps of a trace before which a mirror is behind the first sequence of its origin.
 
 A mirror gets into that state if it filters out or refuses a message that the origin then removes. When the mirror next
 starts copying, it skips the removed sequences (STR-MIR-014). A restart or a new leader therefore changes its state.

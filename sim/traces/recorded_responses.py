@@ -1,6 +1,6 @@
 """The full responses behind the digests in ``refjs.conform.families.recorded``.
 
-A digest shows that a script got a wrong response, but not which one. If a bug affects the reference server too, only
+A digest shows that a trace got a wrong response, but not which one. If a bug affects the reference server too, only
 this archive can supply the expected response. The archive is read only after a digest has differed.
 ``python -m tools.recorded_answers`` keeps it current.
 """
@@ -16,29 +16,29 @@ from zipfile import ZIP_LZMA, ZipFile, ZipInfo
 
 from refjs.conform.families.recorded import load_recorded_digests, response_digest, trace_digest_key
 from refjs.conform.traces.compare import Observations
-from sim.traces.adaptation import Script
+from sim.traces.adaptation import NamedTrace
 
 ARCHIVE: Final = Path(__file__).with_suffix(".zip")
 
 _RANDOM_PER_FILE: Final = 200
 
 
-def load_script_responses(script: Script) -> Observations | None:
-    """Return a script's recorded responses, or None if the archive has none that match the recorded digest."""
-    key = trace_digest_key(script.trace)
-    line = _read_responses(_archive_file_for_script(script.name)).get(key)
+def load_trace_responses(named: NamedTrace) -> Observations | None:
+    """Return a trace's recorded responses, or None if the archive has none that match the recorded digest."""
+    key = trace_digest_key(named.trace)
+    line = _read_responses(_archive_file_for_trace(named.name)).get(key)
     responses: Observations | None = None if line is None else json.loads(line)
     return (
         responses if responses is not None and response_digest(responses) == load_recorded_digests().get(key) else None
     )
 
 
-def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:
+def write_archive(named_traces: Iterable[tuple[NamedTrace, Observations]]) -> None:
     """Replace the archive. The same responses always give the same bytes."""
     files: dict[str, list[str]] = {}
-    for script, responses in scripts:
-        files.setdefault(_archive_file_for_script(script.name), []).append(
-            f"{trace_digest_key(script.trace)} {json.dumps(responses)}\n"
+    for named, responses in named_traces:
+        files.setdefault(_archive_file_for_trace(named.name), []).append(
+            f"{trace_digest_key(named.trace)} {json.dumps(responses)}\n"
         )
     with ZipFile(ARCHIVE, "w") as archive:
         for name, lines in files.items():
@@ -46,8 +46,8 @@ def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:
     _read_responses.cache_clear()
 
 
-def _archive_file_for_script(name: str) -> str:
-    """Return the file that holds a script's responses. Similar scripts share a file, so that they compress well."""
+def _archive_file_for_trace(name: str) -> str:
+    """Return the file that holds a trace's responses. Similar traces share a file, so that they compress well."""
     first, second, *rest = name.split("/")
     return f"random-{second}-{int(rest[0]) // _RANDOM_PER_FILE}" if first == "recorded" else f"{first}-{second}"
 

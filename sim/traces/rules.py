@@ -1,4 +1,4 @@
-"""The rules by which a correct server may respond to a script differently from the reference server.
+"""The rules by which a correct server may respond to a trace differently from the reference server.
 
 Each rule states a freedom that JetStream leaves to every server. A rule applies only after the steps that use that
 freedom. A difference that a correct server could avoid does not belong here.
@@ -22,7 +22,7 @@ _STATUS_OF_COPY: Final = re.compile(r"(?<!config)\.(?:mirror|sources)(?:\[\d+\])
 
 
 def is_allowed_difference(faulted: Trace, found: Difference, *, is_recorded: bool) -> bool:
-    """Return whether a correct server may show a difference. ``faulted`` is the script with the simulator's faults."""
+    """Return whether a correct server may show a difference. ``faulted`` is the trace with the simulator's faults."""
     steps, place = [step for step in faulted.steps if step.at <= found.at], found.mismatch.place
     if _has_stored_backup(steps):
         return True

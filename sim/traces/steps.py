@@ -1,6 +1,6 @@
-"""Selects some of a script's steps, and describes a wrong response in terms of the step that caused it.
+"""Selects some of a trace's steps, and describes a wrong response in terms of the step that caused it.
 
-Steps are numbered from 1, as in the whole script, so a step keeps its number while the script is shrunk.
+Steps are numbered from 1, as in the whole trace, so a step keeps its number while the trace is shrunk.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from refjs.conform.traces.trace import (
 from refjs.core.subject.grammar import matches
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError
-from sim.traces.adaptation import Script, is_randomly_generated, scripts_matching_name
+from sim.traces.adaptation import NamedTrace, is_randomly_generated, traces_matching_name
 from sim.wording import format_count, truncate_for_quote
 
 _READ: Final = re.compile(r"\$JS\.API\.(STREAM\.(INFO|MSG\.GET|NAMES|LIST)|CONSUMER\.(INFO|NAMES|LIST)|DIRECT\.GET)\b")
@@ -46,7 +46,7 @@ _FIELDS: Final = {"at": "arrival time", "json": "JSON body", "text": "payload", 
 
 
 class WrongResponse(NamedTuple):
-    """The first wrong response to a script. ``at_ms`` is its time since the script began, if it arrived."""
+    """The first wrong response to a trace. ``at_ms`` is its time since the trace began, if it arrived."""
 
     place: str
     expected: str
@@ -55,37 +55,37 @@ class WrongResponse(NamedTuple):
     at_ms: int | None = None
 
 
-def played_step_numbers(script: Script, action: Play) -> Sequence[int]:
+def played_step_numbers(named: NamedTrace, action: Play) -> Sequence[int]:
     """Return the numbers of the steps that ``action`` plays. Raise ``BadPlanError`` if it names a missing step.
 
     A random trace may have been longer when the plan was saved, so its missing steps are ignored.
     """
-    count = len(script.trace.steps)
+    count = len(named.trace.steps)
     last = max((*action.steps, *action.restart_before), default=0)
-    if last > count and (script.name in action.traces or not is_randomly_generated(script.name)):
+    if last > count and (named.name in action.traces or not is_randomly_generated(named.name)):
         raise BadPlanError(
-            f"`play` at {action.at_ms} ms names step {last}, but {script.name} has {format_count(count, 'step')}"
+            f"`play` at {action.at_ms} ms names step {last}, but {named.name} has {format_count(count, 'step')}"
         )
     return [number for number in range(1, count + 1) if number in action.steps or not action.steps]
 
 
-def single_script_of_action(action: Play) -> Script | None:
-    """Return the script that ``action`` plays, or None if it plays several or refjs fails while drawing it."""
+def single_trace_of_action(action: Play) -> NamedTrace | None:
+    """Return the trace that ``action`` plays, or None if it plays several or refjs fails while drawing it."""
     try:
-        scripts = scripts_matching_name(action, action.scripts[0]) if len(action.scripts) == 1 else []
+        named_traces = traces_matching_name(action, action.scripts[0]) if len(action.scripts) == 1 else []
     except TargetError:
         return None
-    return scripts[0] if len(scripts) == 1 else None
+    return named_traces[0] if len(named_traces) == 1 else None
 
 
-def with_explicit_step_list(script: Script, action: Play) -> Play:
-    """Return an action that lists the steps that it plays of its only script.
+def with_explicit_step_list(named: NamedTrace, action: Play) -> Play:
+    """Return an action that lists the steps that it plays of its only trace.
 
     Step numbers refer to one version of a random trace, so the action also gets a copy of such a trace.
     """
-    is_copied = is_randomly_generated(script.name) or script.name in action.traces
-    traces = {script.name: trace_as_dict(script.trace)} if is_copied else {}
-    return msgspec.structs.replace(action, steps=tuple(played_step_numbers(script, action)), traces=traces)
+    is_copied = is_randomly_generated(named.name) or named.name in action.traces
+    traces = {named.name: trace_as_dict(named.trace)} if is_copied else {}
+    return msgspec.structs.replace(action, steps=tuple(played_step_numbers(named, action)), traces=traces)
 
 
 def trace_as_dict(trace: Trace) -> dict[str, object]:
@@ -136,7 +136,7 @@ def _step_lane(step: Step) -> str:
 
 
 def describe_wrong_response(trace: Trace, mismatch: Mismatch, heard: Observations, source: str) -> WrongResponse:
-    """Describe a mismatch. ``trace`` is the whole script, and ``source`` says where the expected value comes from."""
+    """Describe a mismatch. ``trace`` is the whole trace, and ``source`` says where the expected value comes from."""
     found = _PLACE.fullmatch(mismatch.place)
     index, field = (0, mismatch.place) if found is None else (int(found[1]), found[2])
     expected, actual = _format_difference(mismatch.ours, mismatch.theirs, is_message=not field)
@@ -174,7 +174,7 @@ def _format_difference(expected: Json, actual: Json, *, is_message: bool) -> tup
 
 
 def normalize_unique_prefix(text: str) -> str:
-    """Replace a script's unique prefix with ``x`` in subjects, and remove it from names."""
+    """Replace a trace's unique prefix with ``x`` in subjects, and remove it from names."""
     return text.replace(f"{MARK}.", "x.").replace(MARK, "")
 
 
@@ -211,13 +211,13 @@ def describe_step(step: Step) -> str:
 
 
 def describe_steps(action: Play) -> list[str]:
-    """Return a line for each step and each restart of an action that plays selected steps of one script."""
-    script = single_script_of_action(action) if action.steps else None
-    if script is None:
+    """Return a line for each step and each restart of an action that plays selected steps of one trace."""
+    named = single_trace_of_action(action) if action.steps else None
+    if named is None:
         return []
     lines: list[str] = []
-    for number in played_step_numbers(script, action):
-        step = script.trace.steps[number - 1]
+    for number in played_step_numbers(named, action):
+        step = named.trace.steps[number - 1]
         lines += ["the servers restart"] if number in action.restart_before else []
         lines.append(f"step {number}, at {step.at} ms: {describe_step(step)}")
     return lines

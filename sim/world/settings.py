@@ -1,4 +1,4 @@
-"""The server configuration settings that a fault plan or a script can change."""
+"""The server configuration settings that a fault plan or a trace can change."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class NewKey:
 @final
 @dataclass(frozen=True, slots=True)
 class ScriptSettings:
-    """The accounts and the server limits of a script's set-up, which are read at startup."""
+    """The accounts and the server limits of a trace's set-up, which are read at startup."""
 
     security: SecurityConfig
     bounds: JetStreamBounds

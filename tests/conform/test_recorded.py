@@ -6,21 +6,21 @@ import pytest
 
 from refjs.conform.families import cases
 from refjs.conform.families.recorded import load_recorded_digests, trace_digest_key
-from sim.traces.adaptation import recorded_scripts
-from sim.traces.recorded_responses import load_script_responses
+from sim.traces.adaptation import list_recorded_traces
+from sim.traces.recorded_responses import load_trace_responses
 from tools.recorded_answers import answers_to
 
 
 @pytest.mark.long
 def test_recordings_match_the_set_of_cases_exactly() -> None:
     """Every generated case and each of the first random traces has recorded responses, and nothing else has."""
-    assert {trace_digest_key(script.trace) for script in recorded_scripts()} == load_recorded_digests().keys()
+    assert {trace_digest_key(named.trace) for named in list_recorded_traces()} == load_recorded_digests().keys()
 
 
 @pytest.mark.long
 def test_each_recorded_digest_has_archived_responses() -> None:
     """The archive holds the responses behind the digests, so that a violation can show the expected one."""
-    assert [script.name for script in recorded_scripts()[::20] if load_script_responses(script) is None] == []
+    assert [named.name for named in list_recorded_traces()[::20] if load_trace_responses(named) is None] == []
 
 
 @pytest.mark.parametrize("every", [20, pytest.param(1, marks=pytest.mark.slow)])

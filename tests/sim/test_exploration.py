@@ -24,7 +24,7 @@ from sim.scenarios.scenario import generate_plan, run
 from sim.search.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.search.exploration.mutators import FUZZ, SHARES, apply_mutators
 from sim.search.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
-from sim.traces.adaptation import recorded_scripts
+from sim.traces.adaptation import list_recorded_traces
 from sim.world.setup import Setup
 from tools.corpus.sites import minimize_corpus
 
@@ -74,12 +74,14 @@ def test_mutated_plan_makes_no_request_that_must_be_refused() -> None:
         assert not {Backup, Delete} <= {type(each) for each in actions}
 
 
-def test_initial_round_has_every_script_and_vector_once() -> None:
-    """The round's plans have time for all their scripts. A new exploration runs them alongside generated plans."""
+def test_initial_round_has_every_trace_and_vector_once() -> None:
+    """The round's plans have time for all their traces. A new exploration runs them alongside generated plans."""
     every = conformance_plans(Rng(1), list(SHARES))
     playing = [(plan, action) for plan in every for action in plan.clients or () if isinstance(action, Play)]
 
-    assert sorted(name for _, each in playing for name in each.scripts) == sorted(s.name for s in recorded_scripts())
+    assert sorted(name for _, each in playing for name in each.scripts) == sorted(
+        s.name for s in list_recorded_traces()
+    )
     assert len(every) - len(playing) == len(vectors_expected_to_pass())
     plan, action = next(each for each in playing if each[0].scenario in fuzzable_scenarios())
     outcome = run(SCENARIOS[plan.scenario], 1, plan)

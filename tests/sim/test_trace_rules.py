@@ -1,4 +1,4 @@
-"""A difference in a script is excused only after the steps that can cause it."""
+"""A difference in a trace is excused only after the steps that can cause it."""
 
 from __future__ import annotations
 

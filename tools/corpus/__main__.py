@@ -19,7 +19,7 @@ from sim.search.exploration.mutators import SHARES
 from sim.search.exploration.search import explore, generate_plans
 from tools.corpus.sites import (
     CANDIDATES,
-    conformance_script_plans,
+    conformance_trace_plans,
     minimize_corpus,
     one_mutant_per_site,
     run_with_rare_site_coverage,
@@ -38,7 +38,7 @@ def main() -> int:
     )
     out = "folder to save runs in and resume from; delete it after changing the core (default %(default)s)"
     parser.add_argument("--out", type=Path, default="build/tour", metavar="FOLDER", help=out)
-    parser.add_argument("--scripts", action="store_true", help="first run every vector and recorded script")
+    parser.add_argument("--traces", action="store_true", help="first run every vector and recorded trace")
     args = parser.parse_args()
     try:
         if COMPILED:
@@ -62,7 +62,7 @@ def _run_exploration(corpus: Corpus, args: Namespace) -> int:
     """Run the initial plans, then explore for ``--minutes``.  Return the number of distinct violations."""
     rng, seeds, until, violations = Rng(time_ns()), read_seed_corpus(), inf, 0
     with Progress("exploring", unit="runs") as progress:
-        first = [*([] if corpus.entries else seeds), *(conformance_script_plans(rng) if args.scripts else [])]
+        first = [*([] if corpus.entries else seeds), *(conformance_trace_plans(rng) if args.traces else [])]
         generated = generate_plans(rng, corpus, args.scenario or list(SHARES), seeds, is_new=False)
         with closing(
             explore(corpus, chain(first, generated), playing=run_with_rare_site_coverage, shrinks=False)

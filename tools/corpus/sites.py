@@ -25,11 +25,11 @@ from refjs.conform.traces.trace import Trace
 from refjs.core.types.rng import Rng
 from sim.conformance_pass import plans_for_vectors
 from sim.plans.plan import Plan
-from sim.scenarios.fuzz import plan_with_scripts
+from sim.scenarios.fuzz import plan_with_traces
 from sim.search.exploration.corpus import Entry
 from sim.search.exploration.mutators import generate_random_plan
 from sim.search.exploration.search import Execution, run_plan_with_coverage
-from sim.traces.adaptation import recorded_scripts
+from sim.traces.adaptation import list_recorded_traces
 from tools.mutants.coverage import core_modules, mutants_in_simulated_code
 from tools.mutants.patch import Mutant
 from tools.mutants.probes import Probes
@@ -113,20 +113,20 @@ def run_with_rare_site_coverage(plan: Plan) -> Execution:
     return _get_instrumentation().run_plan_with_coverage(plan)
 
 
-def conformance_script_plans(rng: Rng) -> list[Plan]:
-    """Return plans for all conformance vectors, and for each recorded script that executes rarely covered code."""
+def conformance_trace_plans(rng: Rng) -> list[Plan]:
+    """Return plans for all conformance vectors, and for each recorded trace that executes rarely covered code."""
     parts = cpu_count() or 1
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
-        names = [name for part in pool.map(partial(_find_rare_site_scripts, parts), range(parts)) for name in part]
+        names = [name for part in pool.map(partial(_find_rare_site_traces, parts), range(parts)) for name in part]
     return [
         *plans_for_vectors(),
-        *(plan_with_scripts(generate_random_plan(rng, [kind]), (name,)) for name in names for kind in _PLAYING),
+        *(plan_with_traces(generate_random_plan(rng, [kind]), (name,)) for name in names for kind in _PLAYING),
     ]
 
 
-def _find_rare_site_scripts(parts: int, part: int) -> list[str]:
+def _find_rare_site_traces(parts: int, part: int) -> list[str]:
     probes = _Instrumentation(1)
-    return [script.name for script in recorded_scripts()[part::parts] if probes.covers_rare_site(script.trace)]
+    return [named.name for named in list_recorded_traces()[part::parts] if probes.covers_rare_site(named.trace)]
 
 
 def minimize_corpus(entries: Sequence[Entry]) -> list[Plan]:

@@ -44,11 +44,11 @@ members.
 """
 SEED_CORPUS: Final = "tour"
 """The value of ``--scenario`` that selects the plans of the seed corpus."""
-ALL_SCRIPTS: Final = "round"
+ALL_TRACES: Final = "round"
 """The value of ``--scenario`` that selects the plans of ``sim.conformance_pass``."""
 SCENARIOS: Final = (
     SEED_CORPUS,
-    ALL_SCRIPTS,
+    ALL_TRACES,
     "fuzz",
     "fuzz_small",
     "configurations",
@@ -91,7 +91,7 @@ class _Run(NamedTuple):
 class _Trial(NamedTuple):
     plan: Plan
     column: str
-    """The table column in which the run is counted: the scenario name, ``SEED_CORPUS`` or ``ALL_SCRIPTS``."""
+    """The table column in which the run is counted: the scenario name, ``SEED_CORPUS`` or ``ALL_TRACES``."""
     unmutated: _Run
 
 
@@ -136,10 +136,10 @@ class Coverage(Target):
 def _generate_plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan, str]]:
     if SEED_CORPUS in scenarios:
         yield from ((plan, SEED_CORPUS) for plan in read_seed_corpus())
-    if ALL_SCRIPTS in scenarios:
-        yield from ((plan, ALL_SCRIPTS) for plan in conformance_plans(Rng(1)))
+    if ALL_TRACES in scenarios:
+        yield from ((plan, ALL_TRACES) for plan in conformance_plans(Rng(1)))
     for seed, name in product(range(seeds), scenarios):
-        if name not in (SEED_CORPUS, ALL_SCRIPTS):
+        if name not in (SEED_CORPUS, ALL_TRACES):
             yield generate_plan(scenario_named(name), seed), name
 
 

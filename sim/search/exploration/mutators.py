@@ -14,7 +14,7 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Del
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.coincidences import with_timed_fault_pattern
 from sim.scenarios.field_generator import CannotGenerateError, pick_one, random_log_uniform, regenerate_one_field
-from sim.scenarios.fuzz import plan_with_scripts
+from sim.scenarios.fuzz import plan_with_traces
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     SNAPSHOTS,
@@ -58,7 +58,7 @@ SHARES: Final = {
 }
 """The scenarios to fuzz, each with a weight that determines how often it is chosen.
 
-Runs that replay a conformance script are ten times as fast as the others. The scenarios that vary the configuration
+Runs that replay a conformance trace are ten times as fast as the others. The scenarios that vary the configuration
 therefore get most of the CPU time of generated plans.
 """
 _ATTEMPTS: Final = 10
@@ -68,12 +68,12 @@ _SHIFT_MS: Final = 50
 def generate_random_plan(rng: Rng, scenarios: Sequence[str]) -> Plan:
     """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.
 
-    If the generated plan runs several conformance scripts, only one randomly chosen script is kept.
+    If the generated plan runs several conformance traces, only one randomly chosen trace is kept.
     """
     name = pick_one(rng, [name for name in scenarios for _ in range(SHARES[name])])
     plan = generate_plan(scenario_named(name), rng.below(1 << 32))
     playing = _find_play_action(plan)
-    return plan if playing is None else plan_with_scripts(plan, (pick_one(rng, playing.scripts),))
+    return plan if playing is None else plan_with_traces(plan, (pick_one(rng, playing.scripts),))
 
 
 def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
@@ -84,7 +84,7 @@ def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
         name = pick_one(rng, playing.scripts)
         name = name if rng.below(2) else pick_one(rng, cases_with_same_title(name))
-        return plan_with_scripts(generate_random_plan(rng, [plan.scenario]), (name,), playing.traces)
+        return plan_with_traces(generate_random_plan(rng, [plan.scenario]), (name,), playing.traces)
     if plan.scenario.startswith(FUZZ):
         return apply_mutators(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
     if plan.scenario.startswith(CONFIGURATIONS):

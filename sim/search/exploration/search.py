@@ -146,10 +146,10 @@ def _generate_new_and_mutated_plans(
 
 def _estimated_cpu_seconds(plan: Plan) -> float:
     """Return a rough estimate of the CPU time that a plan needs on the interpreted core."""
-    scripts = [len(action.scripts) for action in plan.clients or () if isinstance(action, Play)]
+    counts = [len(action.scripts) for action in plan.clients or () if isinstance(action, Play)]
     servers = (plan.setup or Setup()).servers
-    if scripts or plan.scenario == "vectors":
-        return 0.02 * servers * (1 + sum(scripts) / 2)
+    if counts or plan.scenario == "vectors":
+        return 0.02 * servers * (1 + sum(counts) / 2)
     return (0.1 if plan.scenario == "raft_fuzz" else 0.25) * servers
 
 

@@ -20,7 +20,7 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.trace import TraceError
 from refjs.support.terminal import Progress
 from refjs.testing.peer import RealServer
-from sim.traces.adaptation import scripts_matching
+from sim.traces.adaptation import traces_matching
 
 COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 
@@ -31,7 +31,7 @@ COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -> None:
     """For any stream requests and any publish headers, both servers give the same responses and store the same."""
     with RealServer(binary=nats_server_binary) as server:
-        campaign = Campaign(lambda number: scripts_matching(f"recorded/streams/{number}")[0].trace, seed=1)
+        campaign = Campaign(lambda number: traces_matching(f"recorded/streams/{number}")[0].trace, seed=1)
         campaign.run(Target(server.url), COUNT, Progress("unused"))
     assert not campaign.deviations, describe_deviation(campaign.deviations[0])
     assert campaign.state.same > COUNT // 2

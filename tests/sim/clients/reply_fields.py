@@ -1,7 +1,7 @@
 """Lists every field of a reply that a simulated client reads, with the properties that judge it or the reason for none.
 
 A field that nothing judges can be wrong in any run. A test therefore fails if a client reads a field that is missing
-here. The clients that play vectors and scripts are not listed, because M5 compares each of their replies as a whole.
+here. The clients that play vectors and traces are not listed, because M5 compares each of their replies as a whole.
 """
 
 from __future__ import annotations

@@ -12,12 +12,12 @@ from refjs.conform.traces.trace import Request, Trace, decode
 from refjs.core.types.rng import Rng
 from sim import SCENARIOS, Plan, run
 from sim.histories.records import Mark, Marked, VectorPlayed
-from sim.pictures.story import describe_script_steps
+from sim.pictures.story import describe_trace_steps
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, parse_plan
 from sim.scenarios.scenario import Run
 from sim.search.shrinking import shrink
-from sim.traces.adaptation import messages_received_by, recorded_scripts, safe_restart_points, scripts_matching
+from sim.traces.adaptation import list_recorded_traces, messages_received_by, safe_restart_points, traces_matching
 from sim.world.setup import Setup
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Mutant, Patch, apply_mutants, mutant_from_patch
@@ -28,9 +28,9 @@ FORGET_THE_TIME = "self.replica.stream.store.last_ts = None"
 WAITING = "consumers/pulls/batch=3,max_bytes=132/empty"
 
 
-def played(servers: int, *scripts: str, restarts: int = 0, ending: Ending = Ending.KILL) -> Run:
+def played(servers: int, *names: str, restarts: int = 0, ending: Ending = Ending.KILL) -> Run:
     setup = Setup(servers, 50_000, routes_end=True, quicker=8, snapshot_entries=3)
-    playing = Play(5_000, "x1", scripts, servers, restarts, ending)
+    playing = Play(5_000, "x1", names, servers, restarts, ending)
     return run(SCENARIOS["traces"], 1, Plan(1, 60_000, (), (playing,), setup))
 
 
@@ -46,7 +46,7 @@ def left_out(module: str, statement: str) -> Mutant:
 
 @pytest.mark.parametrize("servers", [1, 3])
 def test_kills_between_requests_do_not_change_responses(servers: int) -> None:
-    """Each script runs while all servers are killed twice, and no checker reports a violation."""
+    """Each trace runs while all servers are killed twice, and no checker reports a violation."""
     done = played(servers, ACKS, "streams/requests/delete-99/full/memory", restarts=2)
 
     talks = [*done.history.of(VectorPlayed)]
@@ -67,14 +67,14 @@ def test_power_failure_or_disk_loss_does_not_change_responses(ending: Ending, ma
     assert sum(one.mark is mark for one in done.history.of(Marked)) == 2 * each
 
 
-def test_plan_is_shrunk_to_the_failing_script() -> None:
-    """The first script remains, because all of them report the time of the last message."""
-    scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
+def test_plan_is_shrunk_to_the_failing_trace() -> None:
+    """The first trace remains, because all of them report the time of the last message."""
+    names = ACKS, "streams/requests/delete-99/full/memory", WAITING
     with apply_mutants(left_out("refjs.core.stream.store", "self.last_ts = message.ts")):
-        small, action = shrunk(played(1, *scripts))
+        small, action = shrunk(played(1, *names))
 
     assert action.scripts == (ACKS,)
-    assert 0 < len(action.steps) < len(scripts_matching(ACKS)[0].trace.steps)
+    assert 0 < len(action.steps) < len(traces_matching(ACKS)[0].trace.steps)
     assert " as recorded, but " in findings(small)[0]
     assert run(SCENARIOS["traces"], small.seed, small.plan).result.kind == "ok"
 
@@ -119,7 +119,7 @@ def test_shrinking_removes_needless_steps_and_restarts() -> None:
     assert (action.steps, action.restarts, action.restart_before) == ((1, 4, 13), 0, (13,))
     assert findings(small)[0].startswith(f"state.last_ts in the response to step 13 of {ACKS} by x1 (request $JS.API.")
     assert "restarted before step 13): expected " in findings(small)[0]
-    assert describe_script_steps(small.plan)[1:3] == [
+    assert describe_trace_steps(small.plan)[1:3] == [
         "x1, step 4, at 36 ms: publish 'a' to x.a",
         "x1, the servers restart",
     ]
@@ -141,34 +141,34 @@ def test_an_exception_names_the_request_and_the_assertion() -> None:
 
 
 @pytest.mark.parametrize("every", [pytest.param(401, marks=pytest.mark.long), pytest.param(7, marks=pytest.mark.slow)])
-def test_any_subset_of_a_scripts_steps_passes_on_a_correct_server(every: int) -> None:
+def test_any_subset_of_a_traces_steps_passes_on_a_correct_server(every: int) -> None:
     """The recorded responses are compared only as far as the omitted steps cannot have changed them."""
     rng, failed = Rng(every), list[str]()
-    for script in recorded_scripts()[::every]:
-        steps = tuple(number for number in range(1, len(script.trace.steps) + 1) if number == 1 or rng.below(5))
-        plan = Plan(1, 15_000 + script.trace.end, (), (Play(5_000, "x1", (script.name,), steps=steps),), ALONE)
+    for named in list_recorded_traces()[::every]:
+        steps = tuple(number for number in range(1, len(named.trace.steps) + 1) if number == 1 or rng.below(5))
+        plan = Plan(1, 15_000 + named.trace.end, (), (Play(5_000, "x1", (named.name,), steps=steps),), ALONE)
         failed += [f"{steps}: {each}" for each in findings(run(SCENARIOS["traces"], 1, plan))]
 
     assert failed == []
 
 
 @pytest.mark.parametrize(
-    ("scripts", "steps", "says"),
-    [((ACKS,), (99,), "names step 99, but .* has 13 steps"), (("streams/limits/*",), (1,), "must name one script")],
+    ("names", "steps", "says"),
+    [((ACKS,), (99,), "names step 99, but .* has 13 steps"), (("streams/limits/*",), (1,), "must name one trace")],
 )
-def test_steps_that_do_not_exist_are_refused(scripts: tuple[str, ...], steps: tuple[int, ...], says: str) -> None:
+def test_steps_that_do_not_exist_are_refused(names: tuple[str, ...], steps: tuple[int, ...], says: str) -> None:
     """The error says what is wrong with the action."""
     with pytest.raises(BadPlanError, match=says):
-        run(SCENARIOS["traces"], 1, Plan(1, 9_000, (), (Play(5_000, "x1", scripts, steps=steps),), ALONE))
+        run(SCENARIOS["traces"], 1, Plan(1, 9_000, (), (Play(5_000, "x1", names, steps=steps),), ALONE))
 
 
 def test_no_server_is_killed_while_a_pull_waits() -> None:
     """A restart would legitimately drop the waiting pull request."""
-    (script,) = scripts_matching(WAITING)
-    steps = script.trace.steps
+    (named,) = traces_matching(WAITING)
+    steps = named.trace.steps
     pull = next(n for n, step in enumerate(steps) if isinstance(step, Request) and ".MSG.NEXT." in step.subject)
 
-    positions = safe_restart_points(script.trace, normalized_refjs_replies(script.trace))
+    positions = safe_restart_points(named.trace, normalized_refjs_replies(named.trace))
 
     assert pull in positions
     assert pull + 1 not in positions
@@ -200,16 +200,16 @@ def test_no_server_is_killed_while_a_mirror_is_behind_the_start_of_its_origin(su
     assert {*safe_restart_points(trace, normalized_refjs_replies(trace))} == {1, 2, 3, 4, 5} - unsafe
 
 
-def test_unknown_script_name_is_refused() -> None:
-    """The error says what script names look like."""
-    with pytest.raises(BadPlanError, match="no script matches 'stream/limit'"):
+def test_unknown_trace_name_is_refused() -> None:
+    """The error says what trace names look like."""
+    with pytest.raises(BadPlanError, match="no trace matches 'stream/limit'"):
         played(1, "stream/limit")
 
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.long
-def test_random_scripts_get_the_responses_of_a_single_server(seed: int) -> None:
-    """The scenario runs the scripts that it has drawn, and checks their responses."""
+def test_random_traces_get_the_responses_of_a_single_server(seed: int) -> None:
+    """The scenario runs the traces that it has drawn, and checks their responses."""
     done = run(SCENARIOS["traces"], seed)
 
     assert done.result.kind == "ok"
