@@ -17,7 +17,7 @@ from refjs.diagnosis.phrases import format_count
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.observation.stalls import STALL_AFTER
 from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import Level
+from refjs.programs.plan import Intensity
 from refjs.programs.plan_file import load_program_plan
 from refjs.programs.search import SHRUNK_MAX, ProgramSearch
 from refjs.search.run import SearchRun
@@ -48,7 +48,7 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
     search = ProgramSearch(
         command=args.exec,
         without=without,
-        level=Level(args.level or Level.SEVERE),
+        intensity=Intensity(args.level or Intensity.SEVERE),
         may_kill=args.kill,
         stops_early=args.fail_fast,
         jobs=args.jobs or 1,

@@ -23,7 +23,7 @@ _WEIGHTS: Final = {"publish": 4, "ack": 4, "delivery": 2, "api": 1}
 
 
 @unique
-class Level(StrEnum):
+class Intensity(StrEnum):
     """How much the faults of a search ask of the program."""
 
     MILD = "mild"
@@ -70,18 +70,18 @@ class Moment(NamedTuple):
     """Whether the program then sent and received nothing for long enough to reconnect unnoticed."""
 
 
-def restrict_moments(moments: Sequence[Moment], level: Level) -> Sequence[Moment]:
-    """Return the moments, and their faults, that belong to a level."""
-    if level is Level.SEVERE:
+def restrict_moments(moments: Sequence[Moment], intensity: Intensity) -> Sequence[Moment]:
+    """Return the moments, and their faults, that belong to an intensity."""
+    if intensity is Intensity.SEVERE:
         return moments
     kept = [each for each in moments if each.on != "api"]
-    if level is Level.MODERATE:
+    if intensity is Intensity.MODERATE:
         return kept
     return [each._replace(faults=MILD_FAULTS if each.precedes_silence else (Action.PAUSE,)) for each in kept]
 
 
 def generate_faults(
-    seed: int, moments: Sequence[Moment], *, may_kill: bool, level: Level = Level.SEVERE
+    seed: int, moments: Sequence[Moment], *, may_kill: bool, intensity: Intensity = Intensity.SEVERE
 ) -> tuple[Rule, ...]:
     """Return the faults of a seed. The kind of message and its stream are drawn first, so that polling gets few."""
     rng = Rng(int.from_bytes(blake2b(f"{seed}/plan".encode(), digest_size=8).digest()))
@@ -90,7 +90,7 @@ def generate_faults(
         groups.setdefault((moment.on, moment.stream, Action.RECONNECT in moment.faults), []).append(moment)
     weighted = [group for (on, _, _), group in groups.items() for _ in range(_WEIGHTS[on])]
     faults: dict[tuple[str, int], Rule] = {}
-    for _ in range(MILD_FAULTS_MAX if level is Level.MILD else 1 + rng.below(_FAULTS_MAX)):
+    for _ in range(MILD_FAULTS_MAX if intensity is Intensity.MILD else 1 + rng.below(_FAULTS_MAX)):
         group = weighted[rng.below(len(weighted))]
         moment = group[rng.below(len(group))]
         faults[moment.on, moment.nth] = _generate_fault(rng, moment, may_kill=may_kill)

@@ -15,7 +15,7 @@ from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import format_count
 from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import MILD_FAULTS_MAX, Level, ProgramPlan, generate_faults, restrict_moments
+from refjs.programs.plan import MILD_FAULTS_MAX, Intensity, ProgramPlan, generate_faults, restrict_moments
 from refjs.programs.results import COMMAND
 from refjs.programs.runner import ProgramRun, TimeLimit, run_program
 from refjs.search.budget import Budget
@@ -44,7 +44,7 @@ class ProgramSearch:
 
     command: str
     without: tuple[Guarantee, ...] = ()
-    level: Level = Level.SEVERE
+    intensity: Intensity = Intensity.SEVERE
     may_kill: bool = False
     stops_early: bool = False
     jobs: int = 1
@@ -112,11 +112,11 @@ class ProgramSearch:
         if (control := self._play_controls(healthy, 1)) is None:
             return
         self.seconds = self.seconds or _RECOVERY_SECONDS + 3 * control.ran.ended_at / SECOND
-        moments = restrict_moments(control.moments, self.level)
+        moments = restrict_moments(control.moments, self.intensity)
         if not moments:
-            raise BadInputError(f"the command sends only API requests, which get no faults at --level {self.level}")
+            raise BadInputError(f"the command sends only API requests, which get no faults at --level {self.intensity}")
         self._progress.update(description="running the command under faults")
-        generate = partial(generate_faults, moments=moments, may_kill=self.may_kill, level=self.level)
+        generate = partial(generate_faults, moments=moments, may_kill=self.may_kill, intensity=self.intensity)
         plans = (ProgramPlan(seed, self.without, generate(seed)) for seed in budget.limit(seeds))
         with self._open_workers() as workers:
             for run in play_each(workers, plans):

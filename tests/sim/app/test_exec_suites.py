@@ -16,7 +16,7 @@ from refjs.control.actions import Action
 from refjs.control.rules import Rule
 from refjs.core.types.units import MILLISECOND
 from refjs.programs import search
-from refjs.programs.plan import Level, Moment, ProgramPlan, restrict_moments
+from refjs.programs.plan import Intensity, Moment, ProgramPlan, restrict_moments
 from tests.sim.app.test_applications import command
 
 SUITE = r"""
@@ -173,7 +173,7 @@ def test_fixed_port_is_served_in_every_run_unless_it_is_in_use(capsys: pytest.Ca
 def test_milder_levels_spare_api_requests() -> None:
     """Tests set up and clean up with API requests."""
     api, publish = Moment("api", 1, "S", (Action.DISCONNECT,)), Moment("publish", 1, "S", (Action.LOSE_REPLY,))
-    assert [list(restrict_moments([api, publish], level)) for level in Level] == [
+    assert [list(restrict_moments([api, publish], each)) for each in Intensity] == [
         [publish._replace(faults=(Action.PAUSE,))],
         [publish],
         [api, publish],
