@@ -37,7 +37,7 @@ _MEANINGS: Final = {
 class _Advance:
     """One movement of the clock, from timer to timer. The caller must hold the clock."""
 
-    def __init__(self, sandbox: Sandbox, wait: Nanos, timeout: Nanos) -> None:
+    def __init__(self, sandbox: Sandbox, wait: Nanos | None, timeout: Nanos) -> None:
         self._sandbox = sandbox
         self._wait = wait
         self._timeout = timeout
@@ -49,7 +49,7 @@ class _Advance:
         """The first firing and the number of firings of each timer. The key's own time is 0."""
         self._silent: Counter[Silence] = Counter()
         self._busy_steps = 0
-        sandbox.reactions.awaited.begin_advance(wait / SECOND)
+        sandbox.reactions.awaited.begin_advance((wait or 0) / SECOND)
 
     async def advance_to_next_timer(self, end: Nanos, *, to_end: bool) -> bool:
         """Let clients react, and move to the next timer. Return False if there is none until ``end``."""
@@ -75,6 +75,8 @@ class _Advance:
         sandbox = self._sandbox
         await asyncio.sleep(0)  # Other test servers share the event loop.
         sandbox.raise_if_stopped()
+        if self._wait is None:
+            return
         reactions = sandbox.reactions
         is_awaited = reactions.has_awaited_clients(end) or reactions.has_lost_pulls()
         if self._settled != reactions.messages or sandbox.has_pending_work or is_awaited:
@@ -142,8 +144,15 @@ def _timer_to_json(timer: DataTimer) -> Json:
     return {"kind": timer.kind, "stream": timer.stream, "consumer": timer.consumer, "at": format_time(timer.at)}
 
 
-async def advance(sandbox: Sandbox, *, duration: Nanos | None, to: Moment | None, wait: Nanos, timeout: Nanos) -> Json:  # noqa: ASYNC109 - a request field
-    """Handle the operation ``advance``."""
+async def advance(
+    sandbox: Sandbox,
+    *,
+    duration: Nanos | None,
+    to: Moment | None,
+    wait: Nanos | None,
+    timeout: Nanos,  # noqa: ASYNC109 - a request field
+) -> Json:
+    """Handle the operation ``advance``. If ``wait`` is None, the clients are neither pinged nor awaited."""
     if (duration is None) == (to is None):
         raise ControlError('advance needs either a duration, such as "30s", or a time in the field "to"')
     async with sandbox.lock:

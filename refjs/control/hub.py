@@ -25,6 +25,8 @@ from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE
 from refjs.control.sandbox import Sandbox
 from refjs.control.snapshot_file import Snapshot
 from refjs.core.account.claims.claim_fields import ClaimsError
+from refjs.core.storage.cipher import WrongKey
+from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import Level
 from refjs.core.types.time_text import format_duration, format_time
 from refjs.core.types.units import SECOND, Nanos
@@ -35,6 +37,7 @@ from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
 
 _SANDBOXES_MAX: Final = 256
+_NEED_MEMORY_DISK: Final = ("power_failure", "disk_full", "slow_disk", "snapshot", "restore", "reset")
 _SEED_BITS: Final = 53
 """JavaScript represents integers of this size exactly."""
 
@@ -93,6 +96,8 @@ class Hub:
             self.root.replace_clock_and_brokers(new_clock())
         except ClaimsError as error:
             raise StartError(str(error)) from error
+        except (DiskError, WrongKey) as error:
+            raise StartError(f"Can't start JetStream: {error}") from error
 
     async def close(self) -> None:
         """Stop all test servers."""
@@ -237,6 +242,8 @@ class Hub:
         sandbox = self.sandboxes[identity]
         if name != "delete":
             sandbox.raise_if_stopped()
+        if name in _NEED_MEMORY_DISK and sandbox.members[0].uses_store:
+            raise ControlError(f"{name} needs a disk in memory; start the server without a store directory", 409)
         sandbox.refresh_current_time()
         handler, takes_hub = resolve_operation_handler(operation.handler)
         try:

@@ -18,28 +18,19 @@ from refjs.server.options import MonitorConfig, ServerOptions
 from refjs.server.ports import RANDOM_PORT
 
 
-@final
-class LocalHub(BackgroundService):
-    """A context manager that does in a thread what ``refjs serve --testing`` does in a process.
+class HubThread(BackgroundService):
+    """A ``Hub`` in a thread. Entering the context returns the ``Control`` of its first test server."""
 
-    Entering the context returns the ``Control`` of the first test server, whose ``create`` method starts more. The test
-    servers listen on free ports of 127.0.0.1. ``options`` can configure users, accounts and limits.
-    """
-
-    def __init__(self, options: ServerOptions | None = None) -> None:
-        self._options = replace(
-            with_default_host(options or ServerOptions(), "127.0.0.1"),
-            host="127.0.0.1",
-            port=RANDOM_PORT,
-            jetstream=True,
-            cluster=None,
-            monitor=MonitorConfig(port=RANDOM_PORT),
-        )
+    def __init__(self, options: ServerOptions) -> None:
+        self._options = options
         self.hub: Hub
+
+    def _create_hub(self, log: Log) -> Hub:
+        return Hub(self._options, log)
 
     async def _start(self) -> Json:
         log = Log(self._options.log_file or os.devnull, debug=self._options.debug, trace=self._options.trace)
-        self.hub = Hub(self._options, log)
+        self.hub = self._create_hub(log)
         await self.hub.server.start()
         self.hub.start_root_sandbox()
         return await self._handle_request("status", {})
@@ -55,3 +46,23 @@ class LocalHub(BackgroundService):
 
     async def _handle_request(self, name: str, request: Json) -> Json:
         return await self.hub.handle_control_request(ROOT, name, json.dumps(request, default=repr).encode())
+
+
+@final
+class LocalHub(HubThread):
+    """A context manager that does in a thread what ``refjs serve --testing`` does in a process.
+
+    Entering the context returns the ``Control`` of the first test server, whose ``create`` method starts more. The test
+    servers listen on free ports of 127.0.0.1. ``options`` can configure users, accounts and limits.
+    """
+
+    def __init__(self, options: ServerOptions | None = None) -> None:
+        local = replace(
+            with_default_host(options or ServerOptions(), "127.0.0.1"),
+            host="127.0.0.1",
+            port=RANDOM_PORT,
+            jetstream=True,
+            cluster=None,
+            monitor=MonitorConfig(port=RANDOM_PORT),
+        )
+        super().__init__(local)

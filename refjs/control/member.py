@@ -26,6 +26,7 @@ from refjs.core.engine.events import (
     ConnectionClosed,
     ConnectionOpened,
     DeadlineReached,
+    DiskFailed,
     DiskSynced,
     Event,
     Received,
@@ -34,6 +35,7 @@ from refjs.core.engine.events import (
     SyncDisk,
 )
 from refjs.core.engine.options import BrokerOptions
+from refjs.core.storage.disk import DiskError
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.rng import Rng
@@ -92,6 +94,8 @@ class Member:
         """The cluster layer around ``broker``, or None on a standalone server."""
         self.mount = HttpApi(sandbox.api, sandbox.id)
         self.disk = VolatileDisk()
+        self.uses_store = False
+        """Whether the core keeps its files in the store directory. ``disk`` then stays empty."""
         self.conversations: dict[ConnId, Conversation] = {}
         self.is_up = False
         self.pauses = 0
@@ -269,9 +273,16 @@ class Member:
                 self.emit(effect)
 
     def _complete_disk_sync(self, broker: Broker, ticket: int) -> None:
-        if self.is_up and broker is self.broker:
-            if not self._acks_before_sync:
+        if not self.is_up or broker is not self.broker:
+            return
+        try:
+            if self.server.store is not None:
+                self.server.store.sync_now()
+            elif not self._acks_before_sync:
                 self.disk.sync()
+        except DiskError as error:
+            self.handle_or_queue_event(DiskFailed(str(error)))
+        else:
             self.handle_or_queue_event(DiskSynced(ticket))
 
     def emit(self, effect: NodeEffect) -> None:
@@ -300,6 +311,11 @@ class Member:
         """Start a core on ``disk``, without using it yet."""
         sandbox, options = self.sandbox, self._options
         seed = sandbox.rng.next64()
+        if (store := self.server.store) is not None:
+            if store.list("_meta_/"):
+                raise DiskError("the store belongs to a member of a cluster, so open it with refjs serve")
+            keys = self.server.build_store_keyring()
+            return Broker(options, now=now, seed=seed, disk=store, keys=keys, **self._dependencies)
         if len(sandbox.members) == 1:
             options = replace(options, sync_always=options.sync_always and not self._lacks_synced_acks)
             return Broker(options, now=now, seed=seed, disk=disk, **self._dependencies)

@@ -25,9 +25,7 @@ from refjs.core.engine.events import (
     Effect,
     Event,
     JetStreamSwitched,
-    LeafReceived,
     PasswordChecked,
-    Received,
     Reload,
     Reloaded,
     Send,
@@ -38,7 +36,6 @@ from refjs.core.storage.cipher import Keyring
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import LogLine
 from refjs.core.types.units import SECOND, ConnId, Nanos
-from refjs.core.wire.operations import Pong
 from refjs.server.client_connection import ClientConnection
 from refjs.server.connection import SocketConnection
 from refjs.server.current_config import ConnectionSettings
@@ -246,28 +243,6 @@ class EventLoop:
             self._disk = disk
         self.turn(JetStreamSwitched(disk, keys))
         self._disk, self._unsynced = disk, []  # The caller closes and fsyncs the previous store.
-
-    def skip(self, duration: Nanos) -> None:
-        """Advance the clock, firing each timer that becomes due at its scheduled time.
-
-        Advancing the clock takes no real time, so clients have no chance to reply to the server's pings. The server
-        treats every ping that it sends while the clock is being advanced as answered.
-        """
-        end = self.clock.now() + duration
-        due = self.broker.next_deadline()
-        while due is not None and due <= end and not self._failed:
-            self.clock.advance_to_time(due)
-            self.turn(DeadlineReached())
-            for conn, conversation in list(self._connections.items()):
-                if isinstance(conversation, ClientConnection):
-                    self.turn(Received(conn, [Pong()]))
-                else:
-                    self.turn(LeafReceived(conn, [Pong()]))
-            due = self.broker.next_deadline()
-        self.clock.advance_to_time(end)
-        if self._timer is not None:
-            self._timer.cancel()
-        self._on_broker_deadline()
 
     def stop_on_fatal_error(self, error: Exception) -> None:
         """Stop serving clients after an internal error or a disk failure.

@@ -79,6 +79,9 @@ class Dependencies(TypedDict):
 class Harness(Protocol):
     """The owner of a test server's core, which supplies the clock and the disk instead of the operating system."""
 
+    uses_store: bool
+    """Whether the server must open its store directory, which then replaces the harness's disk."""
+
     @property
     def mount(self) -> Mount:
         """The handler for additional paths on the monitoring port."""
@@ -158,7 +161,7 @@ class Server:
         if self.options.default_js_domains:
             self.log.write(Level.WARN, _TEMPORARY)
         security = self._set_up_security()
-        if self.options.jetstream and self._harness is None:
+        if self.options.jetstream and (self._harness is None or self._harness.uses_store):
             self._open_store()
         self._config.replace(self.options, load_listener_tls(self.options))
         self._listeners = Listeners(self._config, sockets)
@@ -211,6 +214,11 @@ class Server:
         """The driver that connects the sockets to the core, which is available after ``start``."""
         assert self._node is not None, "the server must be started first"
         return self._node
+
+    @property
+    def store(self) -> FileDisk | None:
+        """The store directory, while it is open."""
+        return self._disk
 
     @property
     def monitor_port(self) -> int:
@@ -324,11 +332,6 @@ class Server:
         assert self._node is not None, "the server must be started first"
         self._node.left = left
 
-    def skip(self, duration: Nanos) -> None:
-        """Advance the server's clock, firing each timer that becomes due at its scheduled time."""
-        assert self._node is not None, "the server must be started first"
-        self._node.skip(duration)
-
     def ports(self) -> dict[str, list[str]]:
         """Return all listener URLs for the ports file, grouped by listener type."""
         ports = self._listeners.ports_file_urls() if self._listeners is not None else {}
@@ -402,7 +405,7 @@ class Server:
                 # The next reload tries to enable JetStream again.
                 self._config.replace(replace(self.options, jetstream=False), self._config.tls)
                 return
-        node.enable_or_disable_jetstream(self._disk if self.options.jetstream else None, self._build_store_keyring())
+        node.enable_or_disable_jetstream(self._disk if self.options.jetstream else None, self.build_store_keyring())
         if not self.options.jetstream:
             self._close_store()
 
@@ -539,13 +542,13 @@ class Server:
                 from refjs.core.cluster.detached import DetachedMember
 
                 alone = DetachedMember(
-                    options, disk=self._disk, keys=self._build_store_keyring(), now=now, seed=seed, **seams
+                    options, disk=self._disk, keys=self.build_store_keyring(), now=now, seed=seed, **seams
                 )
                 self.broker = alone.broker
                 return alone, None
             if self._routes is None:
                 self.broker = Broker(
-                    options, now=now, seed=seed, disk=self._disk, keys=self._build_store_keyring(), **seams
+                    options, now=now, seed=seed, disk=self._disk, keys=self.build_store_keyring(), **seams
                 )
                 return self.broker, None
             from refjs.core.cluster.node import Node
@@ -558,7 +561,7 @@ class Server:
                 disk=self._disk if self._disk is not None else MemoryDisk(),
                 now=now,
                 seed=seed,
-                keys=self._build_store_keyring(),
+                keys=self.build_store_keyring(),
                 **seams,
             )
         except Unreadable:
@@ -571,7 +574,8 @@ class Server:
         self.broker = member.broker
         return member, member
 
-    def _build_store_keyring(self) -> Keyring:
+    def build_store_keyring(self) -> Keyring:
+        """Return the keys that encrypt the store."""
         js = self.options.js
         return encryption.ConfiguredKeys(js.cipher, js.key, js.prev_key) if js.key else NoKeys()
 

@@ -1,7 +1,7 @@
 """NATS servers for tests, which run in virtual time, in the test process or as subprocesses.
 
-``VirtualServer`` uses no sockets and runs in virtual time. ``InProcessServer`` listens on a real port and has a clock
-that the test can advance. ``RefjsServer`` and ``RealServer`` run refjs and nats-server as subprocesses.
+``VirtualServer`` uses no sockets and runs in virtual time. ``InProcessServer`` is a test server of
+``refjs.control`` with any options. ``RefjsServer`` and ``RealServer`` run refjs and nats-server as subprocesses.
 ``ClusterProcesses`` runs several server subprocesses as a cluster.
 """
 

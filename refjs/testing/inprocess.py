@@ -1,64 +1,66 @@
-"""An in-process server with a real TCP port and a clock that tests can advance.
-
-The server runs its event loop in a separate thread, so it works with both blocking and asyncio clients.
-"""
+"""A test server with the options of ``refjs serve``, which include its port and its store directory."""
 
 from __future__ import annotations
 
 import asyncio
+import secrets
 import tempfile
-import threading
-from collections.abc import Coroutine
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar, final
+from typing import Final, Self, final
 
-from refjs.core.types.units import Nanos
+from refjs.control.advance import advance
+from refjs.control.client import Control
+from refjs.control.hub import Hub
+from refjs.control.local import HubThread
+from refjs.core.types.units import MINUTE, Nanos
 from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
 from refjs.support.durations import Duration, nanoseconds
 
-_SECONDS: Final = 60.0
 _ROUNDS: Final = 5
-"""The number of event loop iterations needed for the server to process pending disconnects."""
-_T = TypeVar("_T")
+"""The number of event loop iterations in which the server reads what its clients have already sent."""
+
+
+@final
+class _PrivateHub(HubThread):
+    def _create_hub(self, log: Log) -> Hub:
+        # The server may listen on any address, so its sockets need a token for control requests, which nobody gets.
+        hub = Hub(self._options, log, secrets.token_hex())
+        [member] = hub.root.members
+        member.name, member.uses_store = hub.server.name, bool(self._options.store_dir)
+        return hub
 
 
 @final
 class InProcessServer:
-    """A context manager that runs a JetStream server on a free port of 127.0.0.1.
+    """A context manager that runs a test server in a thread, by default with JetStream on a free port of 127.0.0.1.
 
-    The server's log and JetStream files are kept in a temporary directory, which is deleted on exit. To keep the
-    JetStream files elsewhere, set a store directory in ``options``.
+    Its data is in memory, unless ``options`` has a store directory. ``control`` has the operations of a test server.
     """
 
     def __init__(self, options: ServerOptions | None = None) -> None:
-        self._home = tempfile.TemporaryDirectory(prefix="refjs-", ignore_cleanup_errors=True)
-        home = Path(self._home.name)
-        wanted = ServerOptions(host="127.0.0.1", port=RANDOM_PORT, jetstream=True) if options is None else options
-        self._options = wanted if wanted.store_dir else replace(wanted, store_dir=str(home / "store"))
-        self._log_path = home / "log"
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="refjs", daemon=True)
+        self._options = options or ServerOptions(host="127.0.0.1", port=RANDOM_PORT, jetstream=True)
+        if self._options.cluster is not None and self._options.cluster.port:
+            raise ValueError("an InProcessServer has no routes; use ClusterProcesses, or a test server with the size 3")
+        self.control: Control
+        self.server: Server
 
     def __enter__(self) -> Self:
-        self._log = Log(self._options.log_file or str(self._log_path), debug=self._options.debug)
-        self.server = Server(self._options, self._log)
-        self._thread.start()
-        try:
-            self._run_in_loop(self.server.start())
-        except BaseException:
-            self._shut_down()
-            raise
+        with ExitStack() as stack:
+            home = stack.enter_context(tempfile.TemporaryDirectory(prefix="refjs-", ignore_cleanup_errors=True))
+            self._log_path = Path(self._options.log_file or Path(home, "log"))
+            self._thread = _PrivateHub(replace(self._options, log_file=str(self._log_path)))
+            self.control, self.server = stack.enter_context(self._thread), self._thread.hub.server
+            self._stack = stack.pop_all()
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        failure = self.server.failure
-        bug = failure.exception() if failure.done() else None
-        self._run_in_loop(self.server.close())
-        self._shut_down()
+        bug = self._thread.hub.root.internal_error
+        self._stack.close()
         if bug is not None:
             raise AssertionError("the server stopped because of an internal error") from bug
 
@@ -78,23 +80,13 @@ class InProcessServer:
         return self._log_path.read_text(encoding="utf-8")
 
     def advance(self, duration: Duration) -> None:
-        """Advance the server's clock by ``duration``, such as ``"30s"``. A plain number means nanoseconds.
+        """Advance the test clock by ``duration``, such as ``"30s"``. A plain number means nanoseconds.
 
-        All timers that expire while the clock is being advanced fire in deadline order.
+        Unlike ``control.advance``, this method does not wait for clients, so it may block their event loop.
         """
-        self._run_in_loop(self._advance_clock(nanoseconds(duration)))
+        self._thread.submit(self._advance_clock(nanoseconds(duration))).result()
 
     async def _advance_clock(self, duration: Nanos) -> None:
         for _ in range(_ROUNDS):
             await asyncio.sleep(0)
-        self.server.skip(duration)
-
-    def _run_in_loop(self, work: Coroutine[Any, Any, _T]) -> _T:
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(_SECONDS)
-
-    def _shut_down(self) -> None:
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join(_SECONDS)
-        self._loop.close()
-        self._log.close()
-        self._home.cleanup()
+        await advance(self._thread.hub.root, duration=duration, to=None, wait=None, timeout=MINUTE)

@@ -3,7 +3,7 @@
 pytest loads the plugin automatically when refjs is installed. Each of the following fixtures gives every test a new
 server:
 
-- ``refjs_server``: a JetStream server on a free port, with an ``advance`` method that moves its clock forward.
+- ``refjs_server``: an ``InProcessServer``, whose ``advance`` does not wait for clients.
 - ``refjs_sync`` and ``refjs_async``: a test server with a clock that real clients survive, faults and snapshots
   (docs/test-an-application/README.md). The marker ``refjs`` passes options, such as
   ``@pytest.mark.refjs(size=3, frozen=True)``.

@@ -25,7 +25,7 @@ from refjs.control.hub import resolve_operation_handler
 from refjs.control.operations import OPERATIONS, TOKEN_VARIABLE
 from refjs.server.commands.command_line import Run, parse_command_line
 from refjs.server.options import ServerOptions
-from refjs.testing import InProcessServer, RefjsServer
+from refjs.testing import RefjsServer
 from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.manual import sections
 from tools.tidy import ROOT
@@ -218,9 +218,10 @@ def test_token_is_required_on_both_interfaces_and_never_logged(guarded: RefjsSer
     assert ("s3cret" in guarded.log, "$REFJS.create" in guarded.log, "[ERR]" in guarded.log) == (False, True, False)
 
 
+@pytest.mark.long
 def test_the_api_is_off_by_default(capsys: pytest.CaptureFixture[str]) -> None:
     """A server without ``--testing`` treats ``$REFJS.>`` as any other subject."""
-    with InProcessServer() as server:
+    with RefjsServer() as server:
         assert main(["ctl", "-s", server.url, "advance", "1h"]) == 3
     assert capsys.readouterr().err.endswith("has no control API; start it with refjs serve --testing\n")
 

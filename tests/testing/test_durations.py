@@ -30,15 +30,13 @@ def test_string_and_timedelta_give_the_same_duration(duration: Duration) -> None
 
 
 @FORMS
-def test_in_process_server_advances_by_a_string_or_timedelta(
-    duration: Duration, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The server's clock moves by the duration in nanoseconds."""
-    skipped: list[int] = []
+def test_in_process_server_advances_by_a_string_or_timedelta(duration: Duration) -> None:
+    """The server's clock moves by the duration."""
     with InProcessServer() as server:
-        monkeypatch.setattr(server.server, "skip", skipped.append)
+        server.control.freeze()
+        before = server.control.now()
         server.advance(duration)
-    assert skipped == [90 * SECOND]
+        assert server.control.now() - before == timedelta(seconds=90)
 
 
 @FORMS

@@ -17,8 +17,8 @@ class Clock:
     """A clock that follows the system clock, but slows down instead of jumping if the system clock is set back.
 
     After the system clock is set back, the server's clock runs slowly until the two clocks agree again. The server's
-    clock must never stop, because the timers for heartbeats and elections depend on it. A test can advance the clock or
-    replace its time sources, ``time.time_ns()`` and ``time.monotonic_ns()``.
+    clock must never stop, because the timers for heartbeats and elections depend on it. A test can replace its time
+    sources, ``time.time_ns()`` and ``time.monotonic_ns()``.
     """
 
     def __init__(
@@ -27,12 +27,11 @@ class Clock:
         self._wall = wall
         self._steady = steady
         self._last: Nanos = 0
-        self._ahead: Nanos = 0
         self._slewed_at: Nanos = 0  # The monotonic time when the slowed clock was last read, or 0 at normal speed.
 
     def now(self) -> Nanos:
         """Return the current time, which is never less than a previously returned time."""
-        now = self._wall() + self._ahead
+        now = self._wall()
         if now < self._last or self._slewed_at:
             now = self._advance_slewed_time(now)
         self._last = now
@@ -45,7 +44,3 @@ class Clock:
         shown = self._last + passed * SLEW_PERCENT // 100
         self._slewed_at = steady if system < shown else 0
         return max(shown, system)
-
-    def advance_to_time(self, moment: Nanos) -> None:
-        """Advance the clock to ``moment``. Do nothing if ``moment`` is in the past."""
-        self._ahead += max(0, moment - self.now())
