@@ -34,7 +34,9 @@ class Frame:
 def classify_client_frame(operation: Operation | None, data: bytes = b"") -> Frame:
     """Return the frame of a client's operation."""
     if not isinstance(operation, Message):
-        kinds = ["connect"] if isinstance(operation, Connect) else ["subscribe"] * isinstance(operation, Subscribe)
+        kinds = (
+            ["connect"] if isinstance(operation, Connect) else ["subscribe"] if isinstance(operation, Subscribe) else []
+        )
         return Frame(operation, data, is_from_client=True, kinds=kinds)
     subject, seen = operation.subject, classify_inbound(operation.subject)
     kinds = [seen.kind]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from refjs.control.actions import Action
 from refjs.control.fields import ControlError, Json, unknown_name_error
 from refjs.control.member import Member
 from refjs.control.rules import build_rule
@@ -168,7 +169,10 @@ def hand_over(sandbox: Sandbox, *, stream: str | None, to: str | None) -> Json:
 
 def add_rule(sandbox: Sandbox, **fields: object) -> Json:
     """Handle the operation ``fault``."""
-    return sandbox.rules.add(build_rule(fields))
+    rule = build_rule(fields)
+    if rule.action is Action.HAND_OVER:
+        _require_cluster(sandbox, "hand_over")
+    return sandbox.rules.add(rule)
 
 
 def faults(sandbox: Sandbox) -> Json:

@@ -44,7 +44,7 @@ class SocketLink(Link):
         """The number of messages after which a subscription ends by itself."""
         self._counts = Counter[bytes]()
         self._proxy = proxy
-        self._parser = Parser()
+        self._parser = Parser(proxy.max_control_line)
 
     async def relay_next_frame(self, reader: asyncio.StreamReader, *, is_from_client: bool) -> None:
         """Read a frame, pass it on after any pause of the server, and wait until the other side can take more."""
@@ -119,6 +119,9 @@ class SocketLink(Link):
 
 class Proxy:
     """Listens on a free port of 127.0.0.1. A subclass can watch the traffic by overriding the last four methods."""
+
+    max_control_line = 1 << 16
+    """After a longer line, no rule applies to a client's frames. A server can allow more than the default 4 KiB."""
 
     def __init__(self, host: str, port: int) -> None:
         self.rules = Rules()

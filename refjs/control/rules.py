@@ -61,7 +61,9 @@ class Rule:
     def describe_effect(self) -> str:
         """Return a clause such as ``the publish is refused (error 10023)``."""
         details = [self.text, self.error and f"error {self.error}", self.duration and f"{self.duration / SECOND:g} s"]
-        shown = ", ".join(str(each) for each in details if each) or "no responders" * (self.action is Action.REFUSE)
+        shown = ", ".join(str(each) for each in details if each)
+        if not shown and self.action is Action.REFUSE:
+            shown = "no responders"
         return EFFECTS[self.action].format(frame=FRAME_KINDS[self.on]) + (f" ({shown})" if shown else "")
 
 
@@ -86,6 +88,8 @@ def _check_frame_kind(rule: Rule) -> None:
         raise ControlError(f'{action} applies to frames from the server; set "on" to delivery, reply or incoming')
     if on in ("publish", "publish_request") and rule.consumer:
         raise ControlError('a publish has no consumer; set "on" to ack, pull, api or delivery')
+    if on in ("info", "connect", "subscribe") and (rule.subject or rule.stream or rule.consumer):
+        raise ControlError(f"a rule on {on} can select only by client")
     if on == "reply" and (rule.stream or rule.consumer):
         raise ControlError("a reply has no stream or consumer; select it by client, or use lose_reply on the request")
 

@@ -32,6 +32,8 @@ _ATTEMPTS: Final = {"info": "connections", "pull": "pull requests", "request": "
 class WatchingProxy(Proxy):
     """The proxy of one scenario. It passes what it finds, and its own errors, to ``fail``."""
 
+    max_control_line = 4096
+
     def __init__(self, server: Server, transcript: Transcript, fail: Callable[[Exception], None]) -> None:
         super().__init__(HOST, server.port)
         self.delivered: list[str] = []

@@ -98,7 +98,7 @@ def generate_faults(
 
 
 def _generate_fault(rng: Rng, moment: Moment, *, may_kill: bool) -> Rule:
-    actions = [*moment.faults, *[Action.KILL_PROGRAM] * 3 * may_kill]
+    actions = [*moment.faults, *([Action.KILL_PROGRAM] * 3 if may_kill else [])]
     action = actions[rng.below(len(actions))]
     drawn = 100 * MILLISECOND * rng.between(2, 30)  # Skipping this draw for other actions would change a seed's plan.
     duration = {Action.CRASH_AFTER_WRITE: drawn, Action.PAUSE_LEADER: drawn, Action.PAUSE: drawn // 20}.get(action, 0)

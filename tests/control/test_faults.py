@@ -353,6 +353,8 @@ async def test_waiting_pull_moves_to_the_next_leader_after_a_kill(refjs_async: A
         ("fault", {"action": "drop", "nth": 1, "every": 2}, "nth and every exclude each other"),
         ("fault", {"action": "refuse", "error": 7}, "7 is not a JetStream error code"),
         ("fault", {"action": "refuse", "on": "delivery"}, "refuse applies to messages from clients"),
+        ("fault", {"action": "hand_over"}, "hand_over needs a cluster"),
+        ("fault", {"action": "drop", "on": "subscribe", "subject": "a"}, "can select only by client"),
         ("fault", {"action": "cut"}, "cut applies to frames from the server"),
         ("fault", {"action": "refuse", "text": "busy"}, "text must be a status"),
         ("fault", {"action": "disconnect", "text": "a\r\nPING"}, "text must be a status"),

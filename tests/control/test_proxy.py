@@ -7,18 +7,20 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeoutError
 
-from refjs.control import Control, ControlError, FaultProxy
+from refjs.control import Control, ControlError, FaultProxy, LocalHub
 from refjs.control.frames import classify_server_frame, read_frame
 from refjs.core.wire import encode
-from refjs.testing import RealServer
+from refjs.testing import RealServer, ServerOptions
 from tests.control.helpers import PATIENCE, Shop, coroutine
 
 MSG = b"MSG a 1 r 2\r\nhi\r\n"
@@ -119,6 +121,22 @@ async def test_proxy_hides_the_cluster_and_passes_the_servers_largest_message(re
         await nc.publish("large", b"\n" * (4 << 20))
         assert len((await subscription.next_msg(PATIENCE)).data) == 4 << 20
         assert len(nc.servers) == 1
+        await nc.close()
+
+
+@coroutine
+async def test_rules_apply_after_a_connect_that_is_longer_than_the_default_limit() -> None:
+    """A JWT with many permissions needs such a line."""
+    options = ServerOptions()
+    with (
+        LocalHub(replace(options, limits=replace(options.limits, max_control_line=8192))) as hub,
+        FaultProxy(hub.url) as proxy,
+    ):
+        proxy.fault("refuse", subject="a")
+        nc = (await Shop.at(proxy.url, name="n" * 5000)).nc
+        await nc.subscribe("a")
+        with pytest.raises(NoRespondersError):
+            await nc.request("a", timeout=2)
         await nc.close()
 
 
