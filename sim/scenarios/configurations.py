@@ -7,6 +7,7 @@ replicas, snapshots and disks. The second copies streams of every retention poli
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -75,7 +76,7 @@ def generate_random_options_plan(rng: Rng) -> Plan:
     actions = [_generate_client_with_stream(rng, name, setup.servers, {}) for name in names]
     if rng.below(3) == 0:
         kind = pick_one(rng, ("mirror", "sources"))
-        source = _generate_source_config(rng, kind, names[0], options.SOURCE_OPTIONS)
+        source = _generate_source_config(rng, kind, names[0], options.draw_source_options(rng))
         actions.append(
             _generate_client_with_stream(rng, "W1", setup.servers, _build_mirror_or_sources_config(kind, [source]))
         )
@@ -92,7 +93,7 @@ def _build_mirror_or_sources_config(kind: str, sources: list[Config]) -> Config:
     return {"mirror": sources[0], "subjects": []} if kind == "mirror" else {"sources": sources}
 
 
-def _generate_source_config(rng: Rng, kind: str, origin: str, choices: tuple[Config, ...]) -> Config:
+def _generate_source_config(rng: Rng, kind: str, origin: str, choices: Sequence[Config]) -> Config:
     """Generate the configuration of a mirror or a source."""
 
     def accepts(source: Config) -> bool:
@@ -112,7 +113,7 @@ def _generate_client_with_stream(rng: Rng, name: str, servers: int, base: Config
     def accepts(config: Config) -> bool:
         return stream_config_if_accepted(replace(action, config=config).whole_config()) is not None
 
-    action = replace(action, config=merge_random_options(rng, base, options.STREAM_OPTIONS, name, accepts))
+    action = replace(action, config=merge_random_options(rng, base, options.draw_stream_options(rng), name, accepts))
     stream = stream_config_if_accepted(action.whole_config())
     assert stream is not None, "the base configuration is valid"
     consumers = tuple(_generate_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
@@ -125,7 +126,11 @@ def _generate_consumer(rng: Rng, stream: StreamConfig, name: str) -> Config:
     base: Config = {"name": name, "durable_name": name, "ack_policy": "explicit", "ack_wait": 500 * MILLISECOND}
     base |= {"deliver_subject": f"out.{stream.name.lower()}-{name}"} if rng.below(3) == 0 else {}
     return merge_random_options(
-        rng, base, options.CONSUMER_OPTIONS, stream.name, lambda c: consumer_config_if_accepted(c, stream) is not None
+        rng,
+        base,
+        options.draw_consumer_options(rng),
+        stream.name,
+        lambda c: consumer_config_if_accepted(c, stream) is not None,
     )
 
 
@@ -138,7 +143,7 @@ def _generate_change_request(rng: Rng, action: Vary, stream: StreamConfig) -> Re
         whole = action.whole_config()
         if "mirror" in whole and rng.below(3) == 0:
             whole = replace(action, config={}).whole_config() | {"storage": stream.storage.value}
-        updates = tuple(option for option in options.STREAM_OPTIONS if "placement" not in option)
+        updates = tuple(option for option in options.draw_stream_options(rng) if "placement" not in option)
         updated = merge_random_options(
             rng, whole, updates, name, lambda each: stream_config_if_accepted(each, stream) is not None
         )
@@ -153,7 +158,7 @@ def _generate_consumer_request(rng: Rng, config: Config, stream: StreamConfig, s
     name, old = f"{stream.name}.{config['name']}", consumer_config_if_accepted(config, stream)
     accepts = partial(consumer_config_if_accepted, stream=stream, old=old)
     new = merge_random_options(
-        rng, config, options.CONSUMER_OPTIONS, stream.name, lambda each: accepts(each) is not None
+        rng, config, options.draw_consumer_options(rng), stream.name, lambda each: accepts(each) is not None
     )
     update: Request = f"CONSUMER.CREATE.{name}", {"stream_name": stream.name, "config": new}
     others: tuple[Request, ...] = (
@@ -228,10 +233,14 @@ def _generate_neutral_options_plan(rng: Rng) -> Plan:
     plan, actions = generate_fault_free_plan(rng), list[Action]()
     for action in plan.clients or ():
         if isinstance(action, AddStream) and not (action.mirror or action.sources):
-            more = merge_random_options(rng, {}, options.NEUTRAL_STREAM_OPTIONS, action.stream, lambda _config: True)
+            more = merge_random_options(
+                rng, {}, options.draw_neutral_stream_options(rng), action.stream, lambda _config: True
+            )
             actions.append(replace(action, config=more | action.config))
         elif isinstance(action, AddConsumer) and "deliver_subject" not in action.config:
-            more = merge_random_options(rng, {}, options.NEUTRAL_CONSUMER_OPTIONS, action.stream, lambda _config: True)
+            more = merge_random_options(
+                rng, {}, options.draw_neutral_consumer_options(rng), action.stream, lambda _config: True
+            )
             actions.append(replace(action, config=more | action.config))
         else:
             actions.append(action)

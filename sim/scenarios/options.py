@@ -1,19 +1,22 @@
-"""Generates stream configurations, consumer configurations and headers from tables of every option of the API.
+"""Draws stream configurations, consumer configurations and headers from every option of the API.
 
-Each table lists fragments of a configuration. A generator merges a random selection of fragments, and keeps a fragment
-only if the server's own validation accepts the result. Every accepted combination can therefore occur. ``own`` in a
-subject stands for the stream's name in lower case.
+An option is a fragment of a configuration: a field, and the fields that it needs. The values come from
+``refjs.conform.generator.values``. A generator merges a random selection of options, and keeps an option only if the
+server's own validation accepts the result. Every accepted combination can therefore occur. ``own`` in a subject stands
+for the stream's name in lower case.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Callable, Collection, Sequence
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from refjs.core.api_json.consumer_requests import decode_consumer_create, set_name_from_subject
-from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.api_json import fields
+from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG, decode_consumer_create, set_name_from_subject
+from refjs.core.api_json.fields import Struct
+from refjs.core.api_json.stream_config_request import STREAM_CONFIG, decode_stream_config
 from refjs.core.consumer import config as consumer_rules
 from refjs.core.errors.table import ApiError
 from refjs.core.stream import config as stream_rules
@@ -32,115 +35,58 @@ FEED: Final[Config] = {"name": "feed", "deliver_subject": "feed"}
 """The existing consumer through which a copy can read its origin."""
 _EARLY: Final = "2026-01-01T00:00:02Z"
 _LATE: Final = "2026-01-01T00:00:04Z"
-_MS: Final = MILLISECOND
-
-
-def _build_config_per_value(name: str, *values: object) -> tuple[Config, ...]:
-    return tuple({name: value} for value in values)
-
-
-def _build_config_per_flag(*names: str) -> tuple[Config, ...]:
-    return tuple({name: True} for name in names)
-
-
-NEUTRAL_STREAM_OPTIONS: Final[tuple[Config, ...]] = (
-    *_build_config_per_flag("allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete"),
-    *_build_config_per_value("description", "varied"),
-    *_build_config_per_value("metadata", {"owner": "sim"}),
-    *_build_config_per_value("compression", "s2", "none"),
-    *_build_config_per_value("max_consumers", 20),
-    *_build_config_per_value("max_msg_size", 50_000),
-    *_build_config_per_value(
-        "republish", {"src": "own.>", "dest": "again.own.>"}, {"src": "own.0", "dest": "again", "headers_only": True}
-    ),
-)
-"""The stream options that do not change what the checkers expect of ordinary publishes."""
-STREAM_OPTIONS: Final[tuple[Config, ...]] = (
-    *NEUTRAL_STREAM_OPTIONS,
-    *_build_config_per_flag(
-        "allow_rollup_hdrs", "allow_msg_ttl", "allow_msg_counter", "allow_atomic", "allow_msg_schedules"
-    ),
-    *_build_config_per_flag("deny_purge", "no_ack", "mirror_direct", "sealed"),
-    *_build_config_per_value("retention", "limits", "interest", "workqueue"),
-    *_build_config_per_value("storage", "file", "memory"),
-    *_build_config_per_value("discard", "old", "new"),
-    *_build_config_per_value("persist_mode", "default", "async"),
-    *_build_config_per_value("max_msgs", 1, 7, -1),
-    *_build_config_per_value("max_bytes", 400, 2_000),
-    *_build_config_per_value("max_age", 300 * _MS, SECOND, 3 * SECOND),
-    *_build_config_per_value("max_msgs_per_subject", 1, 3),
-    *_build_config_per_value("max_msg_size", 120),
-    *_build_config_per_value("max_consumers", 2),
-    *_build_config_per_value("duplicate_window", 100 * _MS, SECOND),
-    *_build_config_per_value("first_seq", 2, 1_000, 1 << 40),
-    *_build_config_per_value("subject_delete_marker_ttl", SECOND),
-    *_build_config_per_value("placement", {"tags": [TAG]}, {"cluster": "sim"}),
-    *_build_config_per_value(
-        "subject_transform", {"src": "own.*", "dest": "own.to.{{wildcard(1)}}"}, {"src": "own.0", "dest": "own.1"}
-    ),
-    *_build_config_per_value("consumer_limits", {"max_ack_pending": 5}, {"inactive_threshold": 3 * SECOND}),
-    {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 2},
+_OF_SIMULATION: Final[dict[str, tuple[object, ...]]] = {
+    "placement": ({"tags": [TAG]}, {"cluster": "sim"}),
+    "external": ({"api": "$JS.elsewhere.API", "deliver": "copies"},),
+    "consumer": (FEED,),
+    "opt_start_seq": (5, 6),
+    "opt_start_time": (_EARLY,),
+    "pause_until": (_EARLY, _LATE),
+    "first_seq": (2, 1_000, 1 << 40),
+    "rate_limit_bps": (8_000,),
+    "max_consumers": (2, 20),
+    "max_batch": (4, 100),
+    "max_expires": (5 * SECOND,),
+}
+"""The values that refer to the simulated servers, clock and clients, or that a trace on a real server cannot use."""
+_STRETCHES: Final = (1, 1, 3, 8)
+"""The factors for a drawn duration. A trace ends within a second, but a plan has time for an election."""
+_SUBJECT_TOKENS: Final = {
+    b"%.x.": b"own.",
+    b"%": b"own",
+    b'.a"': b'.0"',
+    b'.b"': b'.1"',
+    b'.c"': b'.2"',
+    b"{percent}": b"%",
+}
+"""Translates the subjects of a trace to those of a ``Vary`` client."""
+_SET_BY_PLANS: Final = ("name", "subjects", "num_replicas", "mirror", "sources", "pedantic")
+_NEUTRAL_FOR_STREAMS: Final = (
+    "allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete", "description", "metadata", "compression",
+    "republish",
+)  # fmt: skip
+_NEUTRAL_FOR_CONSUMERS: Final = ("description", "metadata", "max_expires", "sample_freq")
+_STREAM_COMBINATIONS: Final[tuple[Config, ...]] = (
     {"allow_msg_ttl": True, "max_age": SECOND},
-    {"subject_delete_marker_ttl": 2 * SECOND, "max_age": 500 * _MS},
+    {"subject_delete_marker_ttl": 2 * SECOND, "max_age": 500 * MILLISECOND},
+)
+_FAVOURED_FOR_STREAMS: Final = ("max_age", "max_msgs", "retention", "allow_msg_ttl")
+_FAVOURED_FOR_CONSUMERS: Final = ("max_deliver", "max_ack_pending", "backoff", "inactive_threshold", "filter_subjects")
+"""The fields that start timers or remove messages. Each gets one more option."""
+_CONSUMER_COMBINATIONS: Final[tuple[Config, ...]] = (
+    {"durable_name": ""},
+    {"durable_name": "", "direct": True},
+    {"ack_policy": "flow_control", "max_ack_pending": 4, "ack_wait": 0},
+    {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": 500 * MILLISECOND},
 )
 CHECKED_SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
-    *_build_config_per_value("filter_subject", "own.a", "own.*"),
-    *_build_config_per_value("opt_start_seq", 5),
-    *_build_config_per_value(
-        "subject_transforms", [{"src": "own.a", "dest": "moved.a"}], [{"src": "own.*", "dest": "to.{{wildcard(1)}}"}]
-    ),
+    {"filter_subject": "own.a"},
+    {"filter_subject": "own.*"},
+    {"opt_start_seq": 5},
+    {"subject_transforms": [{"src": "own.a", "dest": "moved.a"}]},
+    {"subject_transforms": [{"src": "own.*", "dest": "to.{{wildcard(1)}}"}]},
 )
 """The options of a mirror or source for which the checkers know which messages must be copied."""
-SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
-    *CHECKED_SOURCE_OPTIONS[1:],
-    *_build_config_per_value("filter_subject", "own.0"),
-    *_build_config_per_value("subject_transforms", [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]),
-    *_build_config_per_value("opt_start_time", _EARLY),
-    *_build_config_per_value("external", {"api": "$JS.elsewhere.API", "deliver": "copies"}),
-    *_build_config_per_value("consumer", FEED),
-)
-NEUTRAL_CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
-    *_build_config_per_value("description", "varied"),
-    *_build_config_per_value("metadata", {"owner": "sim"}),
-    *_build_config_per_value("max_batch", 100),
-    *_build_config_per_value("max_expires", 5 * SECOND),
-    *_build_config_per_value("max_bytes", 1 << 20),
-    *_build_config_per_value("sample_freq", "100%"),
-    *_build_config_per_value("replay_policy", "instant"),
-)
-"""The consumer options that do not change what the checkers expect of deliveries."""
-CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
-    *NEUTRAL_CONSUMER_OPTIONS,
-    *_build_config_per_flag("headers_only", "mem_storage", "sourcing"),
-    *_build_config_per_value("deliver_policy", "all", "last", "new"),
-    *_build_config_per_value("ack_policy", "none", "all", "explicit"),
-    *_build_config_per_value("ack_wait", 100 * _MS, SECOND),
-    *_build_config_per_value("max_deliver", 1, 2, 4),
-    *_build_config_per_value("backoff", [100 * _MS], [200 * _MS, 600 * _MS]),
-    *_build_config_per_value("filter_subject", "own.0", "own.*"),
-    *_build_config_per_value("filter_subjects", ["own.0", "own.2"], ["own.1", "own.to.*"]),
-    *_build_config_per_value("replay_policy", "original"),
-    *_build_config_per_value("max_waiting", 1, 3),
-    *_build_config_per_value("max_ack_pending", 1, 4, -1),
-    *_build_config_per_value("max_batch", 4),
-    *_build_config_per_value("inactive_threshold", 1_500 * _MS, 60 * SECOND),
-    *_build_config_per_value("num_replicas", 1, 3),
-    *_build_config_per_value("pause_until", _EARLY, _LATE),
-    *_build_config_per_value("rate_limit_bps", 8_000),
-    *_build_config_per_value("deliver_group", "clerks"),
-    *_build_config_per_value("idle_heartbeat", 500 * _MS),
-    *_build_config_per_value("priority_policy", "none"),
-    {"direct": True, "durable_name": ""},
-    {"durable_name": ""},
-    {"flow_control": True, "idle_heartbeat": 500 * _MS},
-    {"ack_policy": "flow_control", "max_ack_pending": 4, "ack_wait": 0},
-    {"deliver_policy": "by_start_sequence", "opt_start_seq": 6},
-    {"deliver_policy": "by_start_time", "opt_start_time": _EARLY},
-    {"deliver_policy": "last_per_subject", "filter_subject": "own.>"},
-    {"priority_policy": "overflow", "priority_groups": ["g"]},
-    {"priority_policy": "prioritized", "priority_groups": ["g"]},
-    {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": 500 * _MS},
-)
 
 _SCHEDULE: Final = {"Nats-Schedule-Target": "own.done"}
 _BATCH: Final = {"Nats-Batch-Id": "b{turn}"}
@@ -178,6 +124,70 @@ HEADERS: Final[dict[str, tuple[tuple[Headers, ...], ...]]] = {
     ),
 }
 """For each stream option, the header sets that it enables. The headers in one tuple go on consecutive messages."""
+
+
+def draw_stream_options(rng: Rng) -> list[Config]:
+    """Return options for each field of a stream. All fields but flags and texts get two."""
+    kinds = {name: kind for name, kind in STREAM_CONFIG.fields.items() if name not in _SET_BY_PLANS}
+    names = [*kinds, *(name for name, kind in kinds.items() if kind not in (fields.FLAG, fields.TEXT, fields.TEXT_MAP))]
+    return [*_draw_options(rng, STREAM_CONFIG, [*names, *_FAVOURED_FOR_STREAMS]), *_STREAM_COMBINATIONS]
+
+
+def draw_source_options(rng: Rng) -> list[Config]:
+    """Return options for a mirror or a source. The last one also keeps a subject as it is."""
+    table = STREAM_CONFIG.fields["mirror"]
+    assert isinstance(table, Struct)
+    transforms = [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]
+    return [
+        *_draw_options(rng, table, [name for name in table.fields if name != "name"]),
+        {"subject_transforms": transforms},
+    ]
+
+
+def draw_consumer_options(rng: Rng) -> list[Config]:
+    """Return options for each field of a consumer, and one for each value of a field with fixed words."""
+    kinds = {
+        name: kind
+        for name, kind in CONSUMER_CONFIG.fields.items()
+        if name not in ("name", "durable_name", "deliver_subject")
+    }
+    names = [name for name, kind in kinds.items() for _ in (kind.words if isinstance(kind, fields.Word) else [kind])]
+    return [*_draw_options(rng, CONSUMER_CONFIG, [*names, *_FAVOURED_FOR_CONSUMERS]), *_CONSUMER_COMBINATIONS]
+
+
+def draw_neutral_stream_options(rng: Rng) -> list[Config]:
+    """Return stream options that do not change what the checkers expect of ordinary publishes."""
+    return [*_draw_options(rng, STREAM_CONFIG, _NEUTRAL_FOR_STREAMS), {"max_consumers": 20}, {"max_msg_size": 50_000}]
+
+
+def draw_neutral_consumer_options(rng: Rng) -> list[Config]:
+    """Return consumer options that do not change what the checkers expect of deliveries."""
+    harmless: list[Config] = [{"max_batch": 100}, {"max_bytes": 1 << 20}, {"replay_policy": "instant"}]
+    return [*_draw_options(rng, CONSUMER_CONFIG, _NEUTRAL_FOR_CONSUMERS), *harmless]
+
+
+def _draw_options(rng: Rng, table: Struct, names: Collection[str]) -> list[Config]:
+    """Return an option for each name."""
+    from refjs.conform.generator import values  # noqa: PLC0415 - it is slow to load, and few scenarios need it
+    from refjs.conform.generator.draft import Draft, Option  # noqa: PLC0415
+
+    draft = Draft(rng.below(1 << 32), 0, DEFAULT, {Option.BOUNDARIES: False, Option.TIME: True})
+
+    def draw(name: str) -> Any:  # noqa: ANN401 - a JSON value
+        if name in _OF_SIMULATION:
+            return pick_one(rng, _OF_SIMULATION[name])
+        value = values.draw_value(draft, name, table.fields[name])
+        if table.fields[name] is fields.DURATION and isinstance(value, int):
+            return value * pick_one(rng, _STRETCHES)
+        return -1 if name.startswith("max_") and rng.below(10) == 0 else value
+
+    options = [{name: draw(name)} | values.COMPANIONS.get(name, {}) for name in names]
+    text = msgspec.json.encode(
+        [each | {name: draw(name) for name in values.list_prerequisite_fields(each)} for each in options]
+    )
+    for token, translation in _SUBJECT_TOKENS.items():
+        text = text.replace(token, translation)
+    return msgspec.json.decode(text, type=list[Config])
 
 
 def substitute_stream_name(value: object, stream: str) -> object:

@@ -81,7 +81,7 @@ def accepted(action: Vary) -> Iterator[StreamConfig | ConsumerConfig | None]:
 
 @pytest.mark.long
 def test_every_field_and_enum_value_of_the_api_is_generated() -> None:
-    """A new field or enum value in ``refjs.core.types.config`` needs an entry in ``sim.scenarios.options``."""
+    """A new field or enum value in ``refjs.core.types.config`` must be drawn, and accepted by the server."""
     generated = {name for action in varied() for config in accepted(action) for name in used(config)}
 
     assert {*declared(types.StreamConfig), *declared(types.ConsumerConfig)} - generated == ALWAYS_REJECTED
@@ -105,7 +105,7 @@ def test_every_accepted_pair_of_stream_options_is_generated() -> None:
     base: options.Config = {"name": "own", "subjects": ["own.>"]}
     wanted = {
         frozenset(pair)
-        for one, other in combinations(options.STREAM_OPTIONS, 2)
+        for one, other in combinations(options.draw_stream_options(Rng(1)), 2)
         if all(stream_config_if_accepted(base | each) is not None for each in (one, other, one | other))
         for pair in combinations(one | other, 2)
     }

@@ -26,7 +26,6 @@ _OF_PRIORITIES: Final = ("priority_policy", "priority_groups", "priority_timeout
 _INTERNAL: Final = ("direct", "sourcing")
 _OWN: Final = ("name", "durable_name", "deliver_subject", "opt_start_seq", "opt_start_time")
 """The fields that the operations set themselves."""
-_NEEDED_BY_POLICY: Final = {"by_start_sequence": "opt_start_seq", "by_start_time": "opt_start_time"}
 _REQUESTED_BY_POLICY: Final = {
     PriorityPolicy.NONE: (),
     PriorityPolicy.OVERFLOW: ("min_pending", "min_ack_pending"),
@@ -91,26 +90,11 @@ def _draw_config(draft: Draft, name: str) -> Object:
     return _add_prerequisite_fields(draft, config)
 
 
-def _list_prerequisite_fields(config: Object) -> list[str]:
-    """Return the fields that the settings in ``config`` require."""
-    needed: list[str] = []
-    policy = str(config.get("deliver_policy"))
-    if policy in _NEEDED_BY_POLICY:
-        needed.append(_NEEDED_BY_POLICY[policy])
-    if policy == "last_per_subject" and "filter_subjects" not in config:
-        needed.append("filter_subject")
-    if config.get("priority_policy", "none") != "none":
-        needed.append("priority_groups")
-    if config.get("flow_control"):
-        needed.append("idle_heartbeat")
-    return needed
-
-
 def _add_prerequisite_fields(draft: Draft, config: Object) -> Object:
     """Add the fields that other fields need. A trace that does not depend on time must also start no short timer."""
     needed: list[str] = []
     if draft.happens(0.95):
-        needed = _list_prerequisite_fields(config)
+        needed = values.list_prerequisite_fields(config)
         if "filter_subject" in config and "filter_subjects" in config:
             del config[draft.pick("filter_subject", "filter_subjects")]
     config = {name: draw_value(draft, name, CONSUMER_CONFIG.fields[name]) for name in needed} | config

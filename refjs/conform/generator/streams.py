@@ -26,11 +26,6 @@ CONNECTED_MS: Final = 350
 _COPIED_MS: Final = 30
 _RELEASED_MS: Final = 1_500
 """The times within which refjs copies a message, and lets an interest or work queue stream remove it."""
-_COMPANIONS: Final[dict[str, Object]] = {
-    "discard_new_per_subject": {"discard": "new", "max_msgs_per_subject": 2},
-    "subject_delete_marker_ttl": {"allow_msg_ttl": True},
-}
-"""The fields without which another field is refused or has no effect."""
 _BATCH_FLAGS: Final = frozenset({"allow_atomic", "allow_batched"})
 _CHECKED_IN_BATCHES: Final = frozenset(
     {"allow_msg_counter", "allow_msg_schedules", "subject_transform", "max_msg_size"}
@@ -80,7 +75,7 @@ def _draw_config(draft: Draft) -> Object:
 
 
 def _add_prerequisite_fields(draft: Draft, config: Object) -> Object:
-    for name, companions in _COMPANIONS.items():
+    for name, companions in values.COMPANIONS.items():
         if config.get(name) and draft.happens(0.9):
             config = {**companions, **config}
     return config

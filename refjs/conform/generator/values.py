@@ -2,6 +2,7 @@
 
 A field gets a value that suits its type. ``_MEANINGS`` supplies better values for the fields that refer to the state,
 such as sequences and subjects. A field that is added to the server is therefore drawn without a change to this module.
+Random traces and the plans of the simulator both get their settings here.
 """
 
 from __future__ import annotations
@@ -36,6 +37,12 @@ _RECORD: Final = (16, 30)
 _CENTURY: Final = 100 * 365 * 24 * HOUR
 _USED: Final = 0.65
 """The probability that a request has a field that its trace enables."""
+COMPANIONS: Final[dict[str, Object]] = {
+    "discard_new_per_subject": {"discard": "new", "max_msgs_per_subject": 2},
+    "subject_delete_marker_ttl": {"allow_msg_ttl": True},
+}
+"""The fields without which another field is refused or has no effect."""
+_NEEDED_BY_POLICY: Final = {"by_start_sequence": "opt_start_seq", "by_start_time": "opt_start_time"}
 
 
 def stream_subject_prefix(draft: Draft) -> str:
@@ -288,6 +295,21 @@ def draw_fields(draft: Draft, table: Struct, probability: float, *, without: Col
         and is_field_enabled(draft, f"{table.go_type} {name}", name, probability)
         and draft.happens(_USED)
     }
+
+
+def list_prerequisite_fields(config: Object) -> list[str]:
+    """Return the fields that the consumer settings in ``config`` require."""
+    needed: list[str] = []
+    policy = str(config.get("deliver_policy"))
+    if policy in _NEEDED_BY_POLICY:
+        needed.append(_NEEDED_BY_POLICY[policy])
+    if policy == "last_per_subject" and "filter_subjects" not in config:
+        needed.append("filter_subject")
+    if config.get("priority_policy", "none") != "none":
+        needed.append("priority_groups")
+    if config.get("flow_control"):
+        needed.append("idle_heartbeat")
+    return needed
 
 
 def is_field_enabled(draft: Draft, feature: str, name: str, probability: float) -> bool:
