@@ -21,7 +21,7 @@ from refjs.conform.traces.normalize import said
 from refjs.conform.traces.trace import Trace
 
 FILE: Final = Path(__file__).with_name("recorded.txt")
-_OF_CLUSTERS: Final = frozenset({"cluster", "num_replicas"})
+_OF_CLUSTERS: Final = frozenset({"cluster", "alternates", "num_replicas"})
 _CREATED: Final = "io.nats.jetstream.api.v1.stream_create_response"
 _ELECTED: Final = ".LEADER_ELECTED."
 
