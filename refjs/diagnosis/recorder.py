@@ -39,7 +39,8 @@ class Recorder:
             self.record.add(Decision("restarted", f"Server {backtick(name)} restarted.", at=broker.engine.now))
         self._started.append(name)
         self.servers.running[name] = len(self._started), broker
-        broker.engine.router.observer = _ServerObserver(self, broker, len(self._started))
+        observer = _ServerObserver(self, broker, len(self._started))
+        broker.engine.router.observer, broker.engine.on_entry_applied = observer, observer.on_entry_applied
 
     def detach_broker(self, name: str) -> None:
         """Stop reading the state of the server ``name``, because it has stopped. Its record is kept."""

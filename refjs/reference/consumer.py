@@ -26,6 +26,7 @@ from refjs.reference.config import MILLISECOND, ConsumerConfig
 from refjs.reference.errors import ApiError, first_error
 from refjs.reference.message import Message
 from refjs.reference.stream import Stream
+from refjs.reference.subjects import matches
 
 
 class SequencePair(NamedTuple):
@@ -372,6 +373,17 @@ class Consumer:
         self.initial = [seq for seq in self.initial if seq not in seqs]
         self.exhausted -= set(seqs)
         self.finish(seqs)
+
+    def skip_purged(self, pattern: str) -> None:
+        """Advance past the messages that a purge of ``pattern`` has removed (CON-PRG-003)."""
+        stream, filters = self.stream, self.config.filters() or (">",)
+        if not pattern:
+            self.on_purged(stream.first_seq)
+        elif all(matches(pattern, each) for each in filters):  # The purge covers all of the consumer's subjects.
+            left = stream.matching(pattern)
+            self.on_purged(left[0].seq if left else stream.last_seq + 1)
+        elif any(matches(pattern, each) or matches(each, pattern) for each in filters):
+            self.on_purged(stream.first_seq)
 
     def on_purged(self, first_seq: int) -> None:
         """Move ``delivered`` and the ack floor up to just below ``first_seq`` (CON-PRG-001, CON-PRG-002)."""

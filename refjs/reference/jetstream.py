@@ -24,7 +24,6 @@ from refjs.reference.push import PushQueue
 from refjs.reference.reading import DirectReply, GetRequest
 from refjs.reference.republish import republish
 from refjs.reference.stream import PubAck, Stream, StreamState
-from refjs.reference.subjects import matches
 
 
 class JetStream:
@@ -123,16 +122,8 @@ class JetStream:
         A purge is the only kind of message removal that changes a consumer's ``delivered`` position.
         """
         self._notify_consumers_of_removals(purged=True)
-        stream = self.stream
         for consumer in self.consumers():
-            filters = consumer.config.filters() or (">",)
-            if not pattern:
-                consumer.on_purged(stream.first_seq)
-            elif all(matches(pattern, each) for each in filters):  # The purge covers all of the consumer's subjects.
-                left = stream.matching(pattern)
-                consumer.on_purged(left[0].seq if left else stream.last_seq + 1)
-            elif any(matches(pattern, each) or matches(each, pattern) for each in filters):
-                consumer.on_purged(stream.first_seq)
+            consumer.skip_purged(pattern)
 
     def check_update(self, config: StreamConfig) -> ApiError | None:
         """Return the reason why the stream cannot have these settings, or None."""

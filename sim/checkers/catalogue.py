@@ -53,6 +53,7 @@ from sim.checkers.raft_logs import (
     check_quorum_overlap,
     check_sync_before_reply,
 )
+from sim.checkers.reference.findings import check_agrees_with_reference
 from sim.checkers.reported_counts import check_pending_counts, check_stream_counts, check_timestamp_order
 from sim.checkers.retention import check_acked_are_removed, check_interest_retention, check_work_queue
 from sim.checkers.stale_reads import check_no_stale_reads
@@ -84,6 +85,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "P14": check_stream_counts,
     "P15": check_no_stale_reads,
     "P16": check_space_reclaimed,
+    "P17": check_agrees_with_reference,
     "C1": check_first_delivery_order,
     "C2": check_delivery_counts,
     "C3": check_ack_floors,

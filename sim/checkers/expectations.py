@@ -170,7 +170,7 @@ class Removals:
 class Interest:
     """Describes which messages of its stream a consumer must deliver."""
 
-    __slots__ = ("_filter", "_from_seq", "_since", "_unspecified", "name", "terms")
+    __slots__ = ("_filter", "_from_seq", "_requested", "_since", "_unspecified", "name", "terms")
 
     def __init__(self, evidence: Evidence, name: str) -> None:
         self.name: Final = name
@@ -181,12 +181,18 @@ class Interest:
         self._from_seq = self.terms.opt_start_seq
         self._since: Nanos = 0
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == name]
+        self._requested: Nanos = created[0].invoked if created else 0
         if created and self.terms.deliver_policy not in {"all", "by_start_sequence"}:
             self._since = created[0].completed
 
     def must_deliver(self, publish: Publish) -> bool:
         """Return whether the consumer must deliver the message."""
         return publish.seq >= self._from_seq and publish.invoked >= self._since and self.matches_filter(publish)
+
+    def may_deliver(self, publish: Publish) -> bool:
+        """Return whether the consumer's start position can include the message."""
+        is_before_start = self.terms.deliver_policy == "new" and publish.completed < self._requested
+        return publish.seq >= self._from_seq and not is_before_start and self.matches_filter(publish)
 
     def matches_filter(self, publish: Publish) -> bool:
         """Return whether the message matches the consumer's filter."""

@@ -58,6 +58,7 @@ HARMS: Final[Mapping[str, str]] = {
     "C10": "a consumer reported a wrong number of pending messages",
     "C12": "a consumer misreported its deliveries or acks",
     "P16": "a server did not release disk space or memory",
+    "P17": "a stream or a consumer broke a rule of the reference",
     "R5": "two servers committed different Raft entries at one index",
     "R7": "a committed Raft entry was undone",
     "R4": "a new leader lacked a committed Raft entry",

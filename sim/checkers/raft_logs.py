@@ -11,7 +11,7 @@ from refjs.core.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings
-from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
+from sim.histories.records import REFERENCE, CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 from sim.wording import format_count
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
@@ -245,7 +245,7 @@ def check_applied_states_match(evidence: Evidence) -> Verdict:
             expected = f"the digest {other.digest[:_DIGEST_SHOWN]} as on {ways[0]}"
             actual = f"{ways[1]} had the digest {summed.digest[:_DIGEST_SHOWN]}"
             findings.append(format_violation(summed.at, request, expected=expected, actual=actual))
-    findings += [_format_divergence_violation(each) for each in evidence.of(Unequal)]
+    findings += [_format_divergence_violation(each) for each in evidence.of(Unequal) if each.other != REFERENCE]
     return verdict_from_findings("R10", R10, findings, examined=len(sums))
 
 

@@ -117,7 +117,7 @@ def check_acked_are_removed(evidence: Evidence) -> Verdict:
             examined += len(known)
             for seq, value in node.messages:
                 publish = known.get(seq)
-                wanted = {each.name for each, _ in interests if publish is not None and each.must_deliver(publish)}
+                wanted = {each.name for each, _ in interests if publish is not None and each.may_deliver(publish)}
                 is_done = (wanted or seq in copied) and seq not in awaited
                 if is_done and all(seq in acked.get(name, {}) for name in wanted | given.get((stream, seq), set())):
                     expected = f"its removal from {stream} because every consumer acknowledged it"

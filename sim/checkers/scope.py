@@ -33,6 +33,7 @@ WITHOUT_EVIDENCE: Final[Mapping[str, str]] = {
     "P14": _NOT_ASKED,
     "P15": "no client read a subject's last message, or leadership changes were not recorded",
     "P16": "no server's disk and memory were inspected for leaks",
+    "P17": "no log entry was compared with the reference",
     "C1": _NO_DELIVERY,
     "C2": _NO_DELIVERY,
     "C3": "no server reported an ack floor",

@@ -59,6 +59,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Store
+from sim.checkers.reference.judge import ReferenceJudge
 from sim.clients.tenants import Tenants
 from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
@@ -116,6 +117,7 @@ class _Machine(Machine[NodeEvent]):
         self.node: Node | None = None
         self.port = Port(server)
         self.configuration = Configuration()
+        self.judge = ReferenceJudge(cluster.auditor, server.disk)
         self.weakening: Weakening | None = None
         self.joins = False
         """Whether the server starts with no known peers and waits to be added to the cluster, as a real server does."""
@@ -182,6 +184,7 @@ class _Machine(Machine[NodeEvent]):
             self.weakening.adjust_options(cluster)
         seed = self._rng.next64()
         self.node = Node(options, cluster, disk=disk, now=now, seed=seed, keys=keys, crypto=crypto, outside=outside)
+        self.judge.watch(self.node.broker)
         self.node.broker.engine.audit.watcher = self._cluster.history.note_sent
 
     def step(self, event: NodeEvent, now: Nanos) -> None:
@@ -314,6 +317,7 @@ class _Machine(Machine[NodeEvent]):
         if has_left:
             self._report_left_groups(groups)
         self._report_to_observers(node, groups)
+        self.judge.start_models(node.broker)
         if cluster.restarts_like_nats_server:
             _compact_meta_log(node)
         self._audit_in -= 1
@@ -375,10 +379,6 @@ class _Machine(Machine[NodeEvent]):
                 if state is not None:
                     observer.record_state_digest(seen, group.raft, sha256(_serialize_state(state)).hexdigest())
                     auditor.compare_replica_states(self._server.name, group.name, seen.applied, state)
-            elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
-                host = jetstream.local_replica_for_group(group.name)
-                if host is not None and group.health <= ReplicaHealth.FENCED:
-                    auditor.compare_replica_with_log(self._server.name, group.name, seen.applied, host.replica)
 
     def _check_stream_invariants(self, node: Node, group: Group) -> None:
         """Check the invariants of a stream that has changed, unless its replica or disk is corrupt."""
@@ -684,6 +684,7 @@ class JetStreamCluster(Served):
         final_state.record_final_state(self.history, self._running_brokers(), self._applied_index)
         for machine in self._machines.values():
             machine.check_state_and_leaks()
+            machine.judge.record_totals()
         self.auditor.check_confirmed_acks_in_log()
 
     def _client_port(self, server: str) -> Port:

@@ -34,6 +34,7 @@ from refjs.core.types.units import Nanos
 from sim.checkers.online.durable_replies import DurableReplies
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
+from sim.checkers.reference.judge import ReferenceJudge
 from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
@@ -65,6 +66,7 @@ class _Machine(Machine[Event]):
 
     def __init__(self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool) -> None:
         self._auditor = auditor
+        self.judge = ReferenceJudge(auditor, server.disk)
         self._lagged = 0
         self._settled = 0
         """The number of durable writes when the streams were last inspected."""
@@ -93,12 +95,14 @@ class _Machine(Machine[Event]):
         if self.sync_interval and not self.configuration.server.sync_interval_ms:
             options.sync_interval = self.sync_interval
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
+        self.judge.watch(self.broker)
 
     def step(self, event: Event, now: Nanos) -> None:
         assert self.broker is not None
         disk = self._server.disk
         effects = self.broker.step(event, now)
         self._steps += 1
+        self.judge.start_models(self.broker)
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
             sent = [each.data for each in effects if isinstance(each, Send)]
             self._replies.check_turn(self.stream_hosts(), event.operations if isinstance(event, Received) else [], sent)
@@ -263,6 +267,7 @@ class StandaloneServer(Served):
         for broker in self._running_brokers().values():
             broker.check_invariants()
         self._machine.check_disk_recovery()
+        self._machine.judge.record_totals()
         for host in self._machine.stream_hosts():
             self._auditor.compare_replica_states(self._server.name, host.assignment.group, 0, host.replica)
         for broker in self._running_brokers().values():

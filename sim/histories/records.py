@@ -650,12 +650,15 @@ class Summed(msgspec.Struct, frozen=True, tag="summed", omit_defaults=True):
     """Whether the server reached this state by restoring a snapshot rather than by applying log entries."""
 
 
+REFERENCE: Final = "the reference"
+
+
 @final
 class Unequal(msgspec.Struct, frozen=True, tag="unequal", omit_defaults=True):
     """A field of a Raft group's state differs between ``server`` and ``other`` at the same log index.
 
     ``here`` is the field's value on ``server``, and ``there`` is its value on ``other``. Instead of a second server,
-    ``other`` can name the first server's own log or disk. If ``other`` is empty, the server's state was compared with
+    ``other`` can be ``the reference`` or ``its disk``. If ``other`` is empty, the server's state was compared with
     the state restored from its own snapshot.
     """
 
@@ -690,6 +693,16 @@ class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
     at: Nanos
     client: str
     text: str
+
+
+@final
+class EntriesJudged(msgspec.Struct, frozen=True, tag="judged"):
+    """As the leader of streams, ``server`` applied ``entries`` log entries. The reference has judged ``judged``."""
+
+    at: Nanos
+    server: str
+    entries: int
+    judged: int
 
 
 @final
@@ -750,6 +763,7 @@ Record: TypeAlias = (
     | Unlogged
     | Sized
     | Erased
+    | EntriesJudged
     | LeaksChecked
     | StreamInfoSeen
     | ConsumerInfoSeen

@@ -317,7 +317,7 @@ def test_recording_and_explaining_do_not_change_server_output() -> None:
     def transcript(*, is_observed: bool) -> list[object]:
         scene, seen = Scene(), list[object]()
         if not is_observed:
-            scene.server.broker.engine.router.observer = None
+            scene.server.broker.engine.router.observer = scene.server.broker.engine.on_entry_applied = None
         scene.app.stream(6, max_msgs=5)
         scene.app.consumer(max_deliver=2, max_ack_pending=3)
         for kind in (b"-NAK", b"+ACK", b"+WPI", b"-NAK 9s", b"+TERM", b"+ACK"):

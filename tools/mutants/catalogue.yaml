@@ -508,7 +508,7 @@
   insert: |
     if self.deliveries.get(seq, 1) > 1:
         return
-  killed_by: [C6, R10]
+  killed_by: [C6, P17]
   scenario: leader_crash
   clients:
   - {do: add_stream, at_ms: 0}
@@ -536,7 +536,7 @@
         self.pending.remove(seq)
         self.deliveries.pop(seq, None)
     return
-  killed_by: [R10]
+  killed_by: [P17]
   scenario: leader_crash
   clients:
   - {do: add_stream, at_ms: 0}
@@ -571,7 +571,7 @@
     if seq % 20 == 0 and self.num_pending:
         self.next_seq += 1
         self.num_pending -= 1
-  killed_by: [C1, C3, C4, R10]
+  killed_by: [C1, C3, C4, P17]
   scenario: leader_crash
 
 - name: a snapshot leaves out the consumers
@@ -593,7 +593,7 @@
     if self.stream.config.retention.value == "workqueue":
         for delivery in applied.deliveries:
             self.stream.remove(delivery.seq)
-  killed_by: [R10]
+  killed_by: [P17]
   scenario: retention
 
 - name: one ack is enough for all
@@ -756,7 +756,7 @@
   function: Consumer._put_off
   sound: entry.delay > 0
   faulty: 'False'
-  killed_by: [C11, R10]
+  killed_by: [C11, P17]
   scenario: mixed_workload
 
 - name: in-progress acks are ignored
@@ -764,7 +764,7 @@
   module: refjs.core.consumer.consumer
   function: Consumer._extend
   insert: return
-  killed_by: [C11, R10]
+  killed_by: [C11, P17]
   scenario: mixed_workload
 
 - name: a read misses an existing key
@@ -825,7 +825,7 @@
     for seq in self.pending.expired(entry.timestamp):
         self.pending.restart(seq, entry.timestamp + self.ack_wait(1))
     return
-  killed_by: [C4, R10]
+  killed_by: [C4, P17]
   trigger: no_faults
   clients:
   - {do: add_stream, at_ms: 0, replicas: 1}

@@ -18,6 +18,7 @@ from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CheckPassword
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
+from refjs.core.engine.observer import Change
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.outputs import Outputs
 from refjs.core.engine.read_gate import ReadGates
@@ -85,7 +86,8 @@ class Engine:
     __slots__ = (
         "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
         "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open", "gates", "hooks",
-        "is_jetstream_ended", "lines", "logs", "now", "options", "outputs", "postponed", "profile", "receipts", "rng",
+        "is_jetstream_ended", "lines", "logs", "now", "on_entry_applied",
+        "options", "outputs", "postponed", "profile", "receipts", "rng",
         "router", "secrets", "shutdown_hooks", "timers", "turn", "zones",
     )  # fmt: skip
 
@@ -100,6 +102,8 @@ class Engine:
         now: Nanos,
     ) -> None:
         self.hooks = hooks
+        self.on_entry_applied: Callable[[Change], None] | None = None
+        """Gets each log entry that a replica has applied. Only test servers and the simulator set it."""
         self.options = options
         self.turn = Turn(options.turn)
         self.outputs = Outputs()

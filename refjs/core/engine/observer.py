@@ -1,11 +1,12 @@
 """The interface through which the core reports what it does, so that ``refjs.diagnosis`` can explain it afterwards.
 
-A server has no observer unless its driver sets ``Router.observer``. An observer must not change any object that it
-receives, so a server behaves the same with and without an observer.
+A server has no observer unless its driver sets ``Router.observer`` or ``Engine.on_entry_applied``. An observer must not
+change any object that it receives, so a server behaves the same with and without an observer.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from refjs.core.replica.outcomes import Unfinished
@@ -38,7 +39,7 @@ class Change(NamedTuple):
 
 
 class Observer(Protocol):
-    """Receives the operations of clients, the server's responses to them, and the changes to streams."""
+    """Receives the operations of clients, and the server's responses to them."""
 
     def on_client_operation(self, connection: Connection, operation: Operation) -> None:
         """Report a client's operation before the server handles it."""
@@ -55,24 +56,31 @@ class Observer(Protocol):
     def on_connection_closed(self, connection: Connection, reason: str) -> None:
         """Report that a client's connection has closed."""
 
-    def on_entry_applied(self, change: Change) -> None:
-        """Report that a replica on this server has applied a log entry."""
-
     def on_consumer_inactive(self, account: str, stream: str, consumer: Consumer) -> None:
         """Report that the server is about to delete a consumer because of its ``inactive_threshold``."""
 
 
-def apply_entry_and_notify(
-    observer: Observer, assignment: AssignStream, position: int, replica: Replica, entry: GroupEntry
-) -> Steps[GroupOutcome]:
-    """Apply ``entry`` to ``replica``, report the change to ``observer``, and return the entry's outcome."""
+def start_entry_and_notify(
+    notify: Callable[[Change], None], assignment: AssignStream, position: int, replica: Replica, entry: GroupEntry
+) -> GroupOutcome | Unfinished:
+    """Do what ``Replica.start_entry`` does, and report the change as soon as it is complete."""
     store = replica.stream.store
     before = range(store.first_seq, store.last_seq + 1) if len(store) else range(0)
     removed: list[StoredMessage] = []
     replica.removals = removed
+
+    def report(outcome: GroupOutcome) -> GroupOutcome:
+        replica.removals = None
+        emptied = range(0) if len(replica.stream.store) else before
+        notify(Change(assignment, position, replica, entry, outcome, removed, emptied))
+        return outcome
+
     started = replica.start_entry(entry)
-    outcome = (yield from started.steps) if isinstance(started, Unfinished) else started
-    replica.removals = None
-    emptied = range(0) if len(replica.stream.store) else before
-    observer.on_entry_applied(Change(assignment, position, replica, entry, outcome, removed, emptied))
-    return outcome
+    return Unfinished(_finish_and_report(started.steps, report)) if isinstance(started, Unfinished) else report(started)
+
+
+def _finish_and_report(
+    steps: Steps[GroupOutcome], report: Callable[[GroupOutcome], GroupOutcome]
+) -> Steps[GroupOutcome]:
+    outcome = yield from steps
+    return report(outcome)

@@ -9,6 +9,7 @@ out of order.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable
 from typing import Final, final
 
 from refjs.core.storage.codec import Reader, Writer, digest
@@ -49,6 +50,10 @@ class DuplicateWindow:
         if self._concealed_at and now - self._concealed_at < self.window:
             timestamp, seq = max((timestamp, seq), self._known.get(hash_msg_id(msg_id), _NEVER))
         return seq if now - timestamp < self.window else 0
+
+    def items(self) -> Iterable[tuple[bytes, tuple[Nanos, Seq]]]:
+        """Return each ID, with the time and the sequence of its message."""
+        return self._known.items()
 
     def replace_id_with_hash(self, seq: Seq) -> Steps[bytes]:
         """Replace the ID of the message at ``seq`` with its hash. Return the ID, or empty bytes if it is not known."""

@@ -1,9 +1,8 @@
 """Compares the state of a group's replicas field by field: with each other, with snapshots and with the disk.
 
 State digests are computed from the server's own serialisation code, so a digest cannot reveal a field that the server
-fails to serialise. This module reads each field of a replica directly. This module also compares each consumer with the
-independent model of consumer state in ``consumer_ledger``. The comparisons add records to the history only if they find
-a difference.
+fails to serialise. This module reads each field of a replica directly. The comparisons add records to the history only
+if they find a difference.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from refjs.core.stream.origins import source_key
 from refjs.core.stream.stream import Stream
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.units import Nanos, Seq
-from sim.checkers.online.consumer_ledger import Ledger
+from sim.checkers.online.committed_acks import CommittedAcks
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
 from sim.world.disk import SimDisk
@@ -39,8 +38,6 @@ from sim.world.disk import SimDisk
 Facts: TypeAlias = Mapping[str, object]
 """The fields of a replica's state, by name. All values are immutable and comparable."""
 
-EVERY: Final = 16
-"""The number of log entries between two comparisons of a stream's consumers with the independent consumer model."""
 _CHECKED: Final = 4
 """The average number of a stream's messages that the invariant checks inspect per simulation step."""
 _OVERHEAD: Final = 16
@@ -74,13 +71,11 @@ def required_durable_state(replica: Replica) -> Promises:
 class Auditor:
     """Compares replica states and records every difference in the history."""
 
-    __slots__ = ("_due", "_first", "_history", "_ledgers", "_looks", "_steps", "due")
+    __slots__ = ("_due", "_first", "_logs", "_looks", "_steps", "history")
 
     def __init__(self, history: History) -> None:
-        self.due: dict[str, int] = {}
-        """For each stream's Raft group, the log index at which its consumers are next compared with the model."""
-        self._ledgers: dict[str, Ledger] = {}
-        self._history = history
+        self._logs: dict[str, CommittedAcks] = {}
+        self.history = history
         self._first: dict[str, tuple[int, str, Facts]] = {}
         """For each group, the highest log index inspected, the first server seen at that index, and its state."""
         self._looks: dict[str, int] = {}
@@ -90,12 +85,9 @@ class Auditor:
         """For each group, the inspection at which a snapshot is next verified: the 1st, 2nd, 4th and so on."""
 
     def record_committed_entries(self, group: str, entries: Sequence[Entry]) -> None:
-        """Pass a Raft group's newly committed entries to the independent model of the group's consumers."""
-        if group == META:
-            return
-        if group not in self._ledgers:
-            self._ledgers[group] = Ledger()
-        self._ledgers[group].queue_committed_entries(entries)
+        """Take note of the entries that a Raft group has newly committed."""
+        if group != META:
+            self._logs.setdefault(group, CommittedAcks()).add_entries(entries)
 
     def check_group_recovery(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
         """Compare a group's log, hard state and replica with the state that the server would recover from disk now."""
@@ -108,11 +100,11 @@ class Auditor:
         here = {"damage": "", "term and vote": state.hard_state, "log": tuple(held.items())}
         there = {"damage": found.damage, "term and vote": found.hard_state}
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
-        self._record_differences(server, group, log.last_index, here, "its disk", there)
+        self.record_differences(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
             replica = _rebuild_from_log(open_group_bodies(copy, group, *position), found, live, state.applied)
             whole = _extract_fields_and_checksums(live), "its disk", _extract_fields_and_checksums(replica)
-            self._record_differences(server, group, state.applied, *whole)
+            self.record_differences(server, group, state.applied, *whole)
 
     def check_standalone_recovery(self, store: Store, host: StreamHost) -> None:
         """Compare a standalone server's stream with the state that the server would recover from disk now."""
@@ -121,28 +113,28 @@ class Auditor:
             "its disk",
             _extract_fields_and_checksums(_recover_from_files(store, host, durable=False)),
         )
-        self._record_differences(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
+        self.record_differences(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
     def check_power_loss_durability(self, store: Store, host: StreamHost, reported: Promises) -> None:
         """Record a violation if a power failure would lose messages or acks that a standalone server has confirmed."""
         stored = required_durable_state(_recover_from_files(store, host, durable=True))
-        who = self._history.now, store.server, host.assignment.group
+        who = self.history.now, store.server, host.assignment.group
         if stored.last_seq < reported.last_seq:
-            self._history.add(Promised(*who, "stream", reported.last_seq, stored.last_seq))
+            self.history.add(Promised(*who, "stream", reported.last_seq, stored.last_seq))
         elif stored.acknowledged < reported.acknowledged:
-            self._history.add(Promised(*who, "ack", reported.acknowledged, stored.acknowledged))
+            self.history.add(Promised(*who, "ack", reported.acknowledged, stored.acknowledged))
 
     def check_confirmed_acks_in_log(self) -> None:
         """Record each ack that a server confirmed but that is missing from the stream's Raft log."""
-        by_stream: dict[str, list[Ledger]] = {}
-        for settled in list(self._history.of(AckConfirmed)):
+        by_stream: dict[str, list[dict[str, set[Seq]]]] = {}
+        for settled in list(self.history.of(AckConfirmed)):
             stream, _, name = settled.consumer.partition("/")
             if stream not in by_stream:
-                by_stream[stream] = [each for group, each in self._ledgers.items() if f"/{stream}-" in group]
-            if by_stream[stream] and all(each.is_ack_missing(name, settled.seq) for each in by_stream[stream]):
-                self._history.add(
-                    Unlogged(self._history.now, settled.client, settled.consumer, settled.seq, settled.at)
-                )
+                by_stream[stream] = [
+                    log.list_acked_seqs() for group, log in self._logs.items() if f"/{stream}-" in group
+                ]
+            if by_stream[stream] and all(name in each and settled.seq not in each[name] for each in by_stream[stream]):
+                self.history.add(Unlogged(self.history.now, settled.client, settled.consumer, settled.seq, settled.at))
 
     def check_invariants_if_due(self, server: str, group: str, replica: Replica) -> None:
         """Check a replica's invariants periodically.
@@ -155,24 +147,14 @@ class Auditor:
         if is_due:
             replica.check_invariants()
 
-    def compare_replica_with_log(self, server: str, group: str, index: int, replica: Replica) -> None:
-        """Compare a replica with the state that the group's log implies at ``index``."""
-        self.due[group] = index + EVERY
-        ledger = self._ledgers.get(group)
-        for field, here, there in () if ledger is None else ledger.differences_from_replica(index, replica):
-            reported = _format_difference(here, there)
-            self._history.add(Unequal(self._history.now, server, group, index, field, *reported, "its log"))
-
     def compare_replica_states(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Compare a server's state at the applied index ``index`` with the state of other servers at that index."""
-        if isinstance(state, Replica):
-            self.compare_replica_with_log(server, group, index, state)
         facts = comparable_fields(state)
         known = self._first.get(group)
         if known is None or known[0] < index:
             self._first[group] = index, server, facts
         elif known[0] == index:
-            self._record_differences(server, group, index, facts, known[1], known[2])
+            self.record_differences(server, group, index, facts, known[1], known[2])
         looks = self._looks[group] = self._looks.get(group, 0) + 1
         if looks >= self._due.get(group, 1):
             self._due[group] = 2 * looks
@@ -188,14 +170,15 @@ class Auditor:
             return
         else:
             restored = comparable_fields(Replica.restore(state.snapshot(), state.profile))
-        self._record_differences(server, group, index, comparable_fields(state), "", restored)
+        self.record_differences(server, group, index, comparable_fields(state), "", restored)
 
-    def _record_differences(self, server: str, group: str, index: int, here: Facts, other: str, there: Facts) -> None:
+    def record_differences(self, server: str, group: str, index: int, here: Facts, other: str, there: Facts) -> None:
+        """Record each field in which the state on ``server`` differs from that on ``other``."""
         for field in {**here, **there}:
             mine, theirs = here.get(field, _ABSENT), there.get(field, _ABSENT)
             if mine != theirs:
                 reported = _format_difference(mine, theirs)
-                self._history.add(Unequal(self._history.now, server, group, index, field, *reported, other))
+                self.history.add(Unequal(self.history.now, server, group, index, field, *reported, other))
 
 
 def copy_to_memory_disk(files: Mapping[str, bytes]) -> MemoryDisk:

@@ -23,6 +23,7 @@ from sim.histories.records import (
     CutBack,
     Delivered,
     Elected,
+    EntriesJudged,
     FloorSeen,
     Heard,
     Invoked,
@@ -233,6 +234,12 @@ CASES: Final = (
         [LeaksChecked(9, "n1", ("the file a",))],
         ("n1", "held the file a"),
         Kind.LIVENESS,
+    ),
+    Case(
+        "P17",
+        [EntriesJudged(9, "n1", 2, 1)],
+        [Unequal(1, "n1", "g", 5, "ack floor of c", "3", "2", "the reference"), EntriesJudged(9, "n1", 2, 1)],
+        ("ack floor of c in g at log index 5", "2 as in the reference", "n1 had 3"),
     ),
     Case(
         "C1",
@@ -512,6 +519,14 @@ def test_each_checker_passes_a_good_history_and_flags_a_bad_one(case: Case) -> N
     assert good.findings == ()
     assert bad.kind is case.kind
     assert [word for word in case.words if word not in bad.findings[0]] == []
+
+
+@pytest.mark.parametrize(("policy", "kind"), [("last", Kind.OK), ("last_per_subject", Kind.OK), ("new", Kind.LIVENESS)])
+def test_acked_message_may_stay_for_a_later_consumer_that_starts_before_it(policy: str, kind: Kind) -> None:
+    """A consumer with the deliver policy ``last`` can need a message that was published before its creation."""
+    later = created("S/slow", terms=ConsumerTerms(deliver_policy=policy), operation=902)
+    later = [replace(each, at=4) for each in later]
+    assert verdict("W3", INTEREST, acked(1, 1, 2, 3), later, done(1, 5), holds("n1", (1, "v1"))).kind is kind
 
 
 def test_field_differing_between_replicas_or_snapshots_is_flagged() -> None:

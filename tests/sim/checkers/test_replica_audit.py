@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from itertools import product
-
 import pytest
 from msgspec.structs import replace
 
-from refjs.core.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, InProgress, Nak, Reset
+from refjs.core.consumer.entries import Acknowledge, AdvanceTime, Deliver
 from refjs.core.raft.messages import Entry, EntryKind
-from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
+from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec
 from refjs.core.replica.replica import Replica
 from refjs.core.stream.entries import Publish
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
@@ -79,89 +77,19 @@ def test_field_missing_from_a_snapshot_is_detected(left_out: str, field: str) ->
     assert field in [each.field for each in history.of(Unequal) if not each.other]
 
 
-class Member:
-    """A server of a group, whose log the auditor reads."""
-
-    def __init__(self, group: str = "g", config: ConsumerConfig = CONSUMER) -> None:
-        self.group = group
-        self.history = History()
-        self.auditor = Auditor(self.history)
-        self.replica = Replica(StreamConfig(name="S", subjects=["s"]), 0, DEFAULT)
-        self.index = 0
-        self.apply(CreateConsumer("c", encode_config(config), 0))
-        for _ in range(3):
-            self.apply(Publish(b"s", 0, b"", 0))
-
-    def apply(self, *entries: GroupEntry) -> None:
-        """Commit and apply entries."""
-        for entry in entries:
-            self.index += 1
-            self.auditor.record_committed_entries(
-                self.group, [Entry(self.index, 1, EntryKind.NORMAL, GroupCodec().encode(entry))]
-            )
-            self.replica.apply(entry)
-
-    def serve(self, *entries: ConsumerEntry) -> list[str]:
-        """Apply consumer entries, and return the fields that differ from the log's state after any of them."""
-        for entry in entries:
-            self.apply(ForConsumer("c", entry))
-            self.auditor.compare_replica_with_log("n1", self.group, self.index, self.replica)
-        return [each.field for each in self.history.of(Unequal) if each.other == "its log"]
-
-
-WORK = (
-    Deliver([1, 2, 3], 0, 0),
-    Acknowledge(2, 2, 1),
-    Nak(1, 5 * SECOND, 2),
-    InProgress(3, SECOND // 2),
-    AdvanceTime(SECOND * 2),
-    Deliver([3], SECOND * 2, 0),
-)
-
-
-def test_consumer_state_matches_an_independent_replay_of_its_log() -> None:
-    """The auditor derives deliveries, acks and redeliveries from the rules alone, and agrees with the consumer."""
-    assert Member().serve(*WORK) == []
-
-
-@pytest.mark.parametrize("delivered", [[1], [2], [1, 2], [2, 3], [1, 2, 3]], ids=str)
-def test_acks_from_before_a_reset_raise_no_false_alarm_under_ack_all(delivered: list[int]) -> None:
-    """Such an ack can pair any stream sequence with any consumer sequence."""
-    acks = [Acknowledge(seq, consumer_seq, 1) for seq, consumer_seq in product((1, 2, 3), repeat=2)]
-    valid = [Acknowledge(seq, number, 1) for number, seq in enumerate(delivered, 1)]
-    for pair in (*product(valid, acks), *product(acks, valid)):
-        member = Member(config=ConsumerConfig(ack_policy=AckPolicy.ALL, ack_wait=SECOND, max_deliver=-1))
-        assert member.serve(Reset(delivered[0], 0), Deliver(delivered, 0, 1), *pair) == []
-
-
-@pytest.mark.parametrize(
-    ("before", "field"),
-    [
-        ("self.config.ack_policy is AckPolicy.NONE", "set of unacknowledged messages of c"),
-        ("self.deliveries[seq] = count", "delivery count of message 3 of c"),
-        ("entry.timestamp + entry.delay", "ack wait of message 1 of c"),
-        ("entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1))", "ack wait of message 3 of c"),
-    ],
-)
-def test_bug_shared_by_all_replicas_is_detected_from_the_log(before: str, field: str) -> None:
-    """If the core breaks a rule, the replay of its log shows it, although no server differs from another."""
-    member = Member()
-    with apply_mutants(
-        next(each for each in generate_module_mutants("refjs.core.consumer.consumer") if each.before == before)
-    ):
-        assert field in member.serve(*WORK)
-
-
 def test_confirmed_ack_missing_from_the_log_is_detected() -> None:
     """An ack that was confirmed to a client but never committed is reported at the end."""
-    member = Member("$G/S-1")
+    history = History()
+    auditor = Auditor(history)
     for seq in (2, 3):
-        member.history.add(AckConfirmed(1, "w", "S/c", seq))
-    member.serve(Deliver([1, 2, 3], 0, 0), Acknowledge(2, 2, 1))
+        history.add(AckConfirmed(1, "w", "S/c", seq))
+    entries = CreateConsumer("c", encode_config(CONSUMER), 0), ForConsumer("c", Acknowledge(2, 2, 1))
+    encoded = [Entry(index, 1, EntryKind.NORMAL, GroupCodec().encode(each)) for index, each in enumerate(entries, 1)]
+    auditor.record_committed_entries("$G/S-1", encoded)
 
-    member.auditor.check_confirmed_acks_in_log()
+    auditor.check_confirmed_acks_in_log()
 
-    assert [each.seq for each in member.history.of(Unlogged)] == [3]
+    assert [each.seq for each in history.of(Unlogged)] == [3]
 
 
 def test_log_not_written_to_disk_is_detected() -> None:

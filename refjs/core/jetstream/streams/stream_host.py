@@ -12,7 +12,7 @@ from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
-from refjs.core.engine.observer import apply_entry_and_notify
+from refjs.core.engine.observer import start_entry_and_notify
 from refjs.core.engine.read_gate import UPDATE, ReadGate
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
 from refjs.core.engine.router import Router
@@ -534,14 +534,15 @@ class StreamHost(ServedStream):
 
     def _apply_entries(self, committed: list[tuple[int, GroupEntry]]) -> None:
         """Apply the entries in order, until the stream is paused."""
-        replica, observer = self.replica, self.engine.router.observer
+        replica, notify = self.replica, self.engine.on_entry_applied
         replica.applies_format_5 = self.log.took_format_5
         for at, (index, entry) in enumerate(committed):
             before = replica.stream.store.last_seq
-            if observer is not None:
-                steps = apply_entry_and_notify(observer, self.assignment, index, replica, entry)
-                self.pause.apply(finish_entry(self, index, entry, before, steps))
-            elif isinstance(outcome := replica.start_entry(entry), Unfinished):
+            if notify is None:
+                outcome = replica.start_entry(entry)
+            else:
+                outcome = start_entry_and_notify(notify, self.assignment, index, replica, entry)
+            if isinstance(outcome, Unfinished):
                 self.pause.apply(finish_entry(self, index, entry, before, outcome.steps))
             else:
                 self.follow_up_entry(index, entry, before, outcome)
