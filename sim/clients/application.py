@@ -13,7 +13,7 @@ from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered
 from sim.world.scheduler import Scheduler
-from sim.world.settings import ScriptSettings
+from sim.world.settings import TraceSettings
 from sim.world.world import EPOCH_NS
 
 API_TIMEOUT_NS: Final[Nanos] = 5 * SECOND
@@ -40,7 +40,7 @@ class Operator(Protocol):
     def serves_only_traces(self) -> bool:
         """Whether all clients are trace players. Only then may a trace replace the server's accounts."""
 
-    def set_up(self, settings: ScriptSettings | None) -> None:
+    def set_up(self, settings: TraceSettings | None) -> None:
         """Give every server the settings of a trace at its next start. None restores the plan's settings."""
 
     def stream_leaders(self) -> list[str]:

@@ -70,7 +70,7 @@ from sim.traces.steps import (
     played_step_numbers,
     select_steps,
 )
-from sim.world.settings import ScriptSettings
+from sim.world.settings import TraceSettings
 from sim.world.world import EPOCH_NS
 
 _TOLERANCE_MS: Final = 30
@@ -323,7 +323,7 @@ class TracePlayer:
         def restart(step: Restart) -> None:
             if step.setup is not None:
                 self._operator.set_up(
-                    ScriptSettings(security_config_of(step.setup), jetstream_server_limits(step.setup))
+                    TraceSettings(security_config_of(step.setup), jetstream_server_limits(step.setup))
                 )
                 self._is_set_up = True
             if next(are_added) and self._action.ending is Ending.KILL_LEADER:

@@ -18,7 +18,7 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.types.units import MILLISECOND
 from sim.cluster.keys import Keys
-from sim.world.settings import AccountSettings, NewKey, ScriptSettings, ServerSettings, Settings
+from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings, TraceSettings
 
 OPERATOR: Final = UserConfig("operator", "secret")
 """The system account user that the simulated operator logs in as."""
@@ -35,7 +35,7 @@ class Configuration:
         self.keys = Keys()
         self.account: AccountSettings | None = None
         """The account settings, or ``None`` if the server has no users or accounts configured."""
-        self.script: ScriptSettings | None = None
+        self.trace_settings: TraceSettings | None = None
         """The settings of a trace's set-up, which replace the accounts and the limits."""
 
     def apply_settings(self, settings: Settings) -> SecurityChanged | None:
@@ -57,8 +57,8 @@ class Configuration:
         options.sync_interval = server.sync_interval_ms * MILLISECOND or options.sync_interval
         if self.account is not None:
             options.security = _build_security_config(self.account)
-        if self.script is not None:
-            options.security, options.bounds = self.script.security, self.script.bounds
+        if self.trace_settings is not None:
+            options.security, options.bounds = self.trace_settings.security, self.trace_settings.bounds
         return options
 
 

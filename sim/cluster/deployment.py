@@ -21,7 +21,7 @@ from sim.plans.actions import Action, Play
 from sim.world.disk import Fate
 from sim.world.network import Network
 from sim.world.server import ProcessState
-from sim.world.settings import ScriptSettings
+from sim.world.settings import TraceSettings
 from sim.world.setup import Setup
 from sim.world.tcp import TcpConnection
 from sim.world.world import World
@@ -204,7 +204,7 @@ class Served(ABC):
             self.history.mark(Mark.WIPED, server)
 
     @abstractmethod
-    def set_up(self, settings: ScriptSettings | None) -> None:
+    def set_up(self, settings: TraceSettings | None) -> None:
         """Give every server the settings of a trace at its next start. None restores the plan's settings."""
 
     def stream_leaders(self) -> list[str]:

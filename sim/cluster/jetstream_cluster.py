@@ -85,7 +85,7 @@ from sim.world.message_text import label_peer_message
 from sim.world.network import MILLION, Deliver, Link, Network, Pipe
 from sim.world.releases import Release
 from sim.world.server import Arrival, Machine, Server
-from sim.world.settings import AccountSettings, ScriptSettings, Settings
+from sim.world.settings import AccountSettings, Settings, TraceSettings
 from sim.world.setup import Setup, server_name
 from sim.world.world import NEVER, World
 
@@ -602,9 +602,9 @@ class JetStreamCluster(Served):
         if reloaded is not None:
             self._servers[server].receive(reloaded)
 
-    def set_up(self, settings: ScriptSettings | None) -> None:
+    def set_up(self, settings: TraceSettings | None) -> None:
         for machine in self._machines.values():
-            machine.configuration.script = settings
+            machine.configuration.trace_settings = settings
 
     def compare_replicas(self) -> None:
         for machine in self._machines.values():

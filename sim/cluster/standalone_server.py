@@ -49,7 +49,7 @@ from sim.world.disk import SimDisk
 from sim.world.network import MILLION, Network
 from sim.world.releases import Release
 from sim.world.server import Machine, Server
-from sim.world.settings import ScriptSettings, Settings
+from sim.world.settings import Settings, TraceSettings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
@@ -249,8 +249,8 @@ class StandaloneServer(Served):
         if reloaded is not None:
             self._server.receive(reloaded)
 
-    def set_up(self, settings: ScriptSettings | None) -> None:
-        self._machine.configuration.script = settings
+    def set_up(self, settings: TraceSettings | None) -> None:
+        self._machine.configuration.trace_settings = settings
 
     def compare_replicas(self) -> None:
         self._machine.check_disk_recovery()

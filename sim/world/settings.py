@@ -44,7 +44,7 @@ class NewKey:
 
 @final
 @dataclass(frozen=True, slots=True)
-class ScriptSettings:
+class TraceSettings:
     """The accounts and the server limits of a trace's set-up, which are read at startup."""
 
     security: SecurityConfig

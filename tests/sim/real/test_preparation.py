@@ -67,7 +67,7 @@ def test_an_upgrade_needs_a_second_command() -> None:
 
 
 def test_the_steps_of_a_dropped_client_are_dropped_too() -> None:
-    """The played plan does not refer to a client that runs conformance scripts."""
+    """The played plan does not refer to a client that plays conformance traces."""
     clients = (*default_workload(), Play(0, "s", ("streams/*",)), Crash(5, "s", 1))
 
     plan, omitted = adapt_plan_to_real_servers(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
