@@ -23,7 +23,7 @@ _SETTINGS: Final = "_hypothesis_internal_use_settings"
 
 @pytest.fixture(scope="package", autouse=True)
 def _same_release() -> Iterator[None]:
-    """Make ``InProcessServer`` announce the release that it is compared with."""
+    """Make ``ServedInThread`` announce the release that it is compared with."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("refjs.server.server.DEFAULT", followed())
         yield

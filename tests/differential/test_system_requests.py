@@ -19,11 +19,11 @@ from refjs.core.account.config import (
 )
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
-from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.differential.monitoring import Json, comparable, keys
 from tests.differential.system_client import SystemClient
+from tests.support.served_in_thread import ServedInThread
 
 pytestmark = pytest.mark.peer
 
@@ -79,7 +79,7 @@ class Pair(NamedTuple):
 @pytest.fixture(scope="module")
 def pair() -> Iterator[Pair]:
     """Both servers with the same accounts."""
-    with RealServer(config=CONFIG) as real, InProcessServer(OPTIONS) as ours:
+    with RealServer(config=CONFIG) as real, ServedInThread(OPTIONS) as ours:
         pair = Pair(side(real.port), side(ours.port))
         yield pair
         for each in pair:
@@ -323,7 +323,7 @@ def test_api_audit_advisories_match_nats_server(pair: Pair) -> None:
 @pytest.mark.req("EVT-SYS-006")
 def test_shutdown_event_is_published_before_exit() -> None:
     """A stopping server publishes a shutdown event to its clients. nats-server 2.15.3 no longer does."""
-    with InProcessServer(OPTIONS) as server:
+    with ServedInThread(OPTIONS) as server:
         watcher = SystemClient(server.port, "sys")
         watcher.subscribe("$SYS.SERVER.*.SHUTDOWN")
     (said,) = watcher.await_message(".SHUTDOWN")

@@ -20,7 +20,7 @@ from refjs.server.links.route_remote import host_port_of, parse_route_url
 from refjs.server.log.logs import Log
 from refjs.server.log.protocol_trace import Tracer
 from refjs.server.settings.urls import redact_url
-from refjs.testing import InProcessServer
+from tests.support.served_in_thread import ServedInThread
 
 FORGERY = 'z\n[1] [FTL] "q\\ \x1b[0m\u2028é'
 QUOTED = r'"z\n[1] [FTL] \"q\\ \x1b[0m\u2028é"'
@@ -50,7 +50,7 @@ def test_clients_cannot_forge_log_lines(tmp_path: Path) -> None:
     (tmp_path / "conf").write_text(CONFIG)
     run = parse_command_line(["-c", str(tmp_path / "conf"), "-D"])
     assert isinstance(run, Run)
-    with InProcessServer(run.options) as server:
+    with ServedInThread(run.options) as server:
         exchange(server.port, connect(user=FORGERY))
         exchange(server.port, connect(nkey=FORGERY))
         operations = b'PUB no.\x1b"\xff 0\r\n\r\nSUB no.\x1b" q\x1b 1\r\n'

@@ -50,8 +50,8 @@ from refjs.server.reload import reuse_unchanged_auth_entries
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import operator_key, operator_token
-from refjs.testing.inprocess import InProcessServer
 from tests.support.conf_blocks import BLOCKS
+from tests.support.served_in_thread import ServedInThread
 
 
 def read(path: Path, text: str) -> ServerOptions:
@@ -459,7 +459,7 @@ def test_file_that_nats_server_only_warns_about_is_accepted(tmp_path: Path, text
 
 def test_server_starts_with_negative_max_closed_clients(tmp_path: Path) -> None:
     """A negative number keeps no closed connections."""
-    with InProcessServer(read(tmp_path / "a.conf", 'listen: "127.0.0.1:-1", max_closed_clients: -1')) as server:
+    with ServedInThread(read(tmp_path / "a.conf", 'listen: "127.0.0.1:-1", max_closed_clients: -1')) as server:
         assert server.port
 
 

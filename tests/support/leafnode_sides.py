@@ -18,8 +18,8 @@ from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeoutError
 
 from refjs.server.settings.top import read_config
-from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer
+from tests.support.served_in_thread import ServedInThread
 from tests.support.waiting import until_async
 
 SECONDS = 30.0
@@ -98,7 +98,7 @@ class RefjsSide(Side):
     def start(self) -> None:
         path = Path(self._home.name) / "server.conf"
         path.write_text(self.text)
-        self._server = InProcessServer(read_config(str(path)))
+        self._server = ServedInThread(read_config(str(path)))
         self._server.__enter__()
 
     def stop(self) -> None:

@@ -26,8 +26,8 @@ from refjs.core.wire.leaf import LeafMessage, LeafParser
 from refjs.core.wire.parser import Parser
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
-from refjs.testing.inprocess import InProcessServer
 from tests.support.raw_exchange import Answer, exchange
+from tests.support.served_in_thread import ServedInThread
 
 HASH = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
 SECURITY = SecurityConfig(users=(UserConfig("a", HASH), UserConfig("b", "plain")))
@@ -127,7 +127,7 @@ def test_queued_request_runs_as_the_authenticated_user() -> None:
 @pytest.mark.req("PRO-AUT-002")
 def test_real_server_accepts_the_password_but_not_its_hash() -> None:
     """Over a real socket, the password that matches a hash is accepted and the hash itself is rejected."""
-    with InProcessServer(ServerOptions(host="127.0.0.1", port=RANDOM_PORT, security=SECURITY)) as server:
+    with ServedInThread(ServerOptions(host="127.0.0.1", port=RANDOM_PORT, security=SECURITY)) as server:
         address = ("127.0.0.1", server.port)
         pong, refused = Answer(b"PONG\r\n", closed=False), Answer(b"-ERR 'Authorization Violation'\r\n", closed=True)
         assert exchange(address, login("a", "secret") + b"PING\r\n", pong) == pong

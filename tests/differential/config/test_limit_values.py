@@ -24,9 +24,9 @@ from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.identities import JETSTREAM, UNLIMITED, Key, account_key, token, user_key, user_token
-from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError
 from tests.support.certificates import Authority
+from tests.support.served_in_thread import ServedInThread
 from tests.support.session import Session
 from tests.support.token_cluster import Realm
 from tests.support.waiting import eventually
@@ -111,18 +111,18 @@ def _summarize(answer: dict[str, Any], *fields: str) -> object:
 
 
 @contextmanager
-def serve_both(config: str, home: Path) -> Iterator[tuple[InProcessServer, RealServer]]:
+def serve_both(config: str, home: Path) -> Iterator[tuple[ServedInThread, RealServer]]:
     """Start refjs in this process and nats-server with the same configuration."""
     with _serve_refjs(config, home) as ours, RealServer(config=config) as real:
         yield ours, real
 
 
-def _serve_refjs(config: str, home: Path) -> InProcessServer:
+def _serve_refjs(config: str, home: Path) -> ServedInThread:
     path = home / "server.conf"
     path.write_text(config + "\n")
     options = replace(read_config(str(path)), host="127.0.0.1", port=RANDOM_PORT, jetstream=True)
     check(options)
-    return InProcessServer(options)
+    return ServedInThread(options)
 
 
 def _probe_server(port: int, monitor_url: str) -> dict[str, object]:

@@ -16,10 +16,10 @@ from refjs.core.errors.table import ApiError
 from refjs.core.stream import config as rules
 from refjs.core.stream.origin_rules import check_filters
 from refjs.core.types.config import StreamConfig
-from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer
 from tests.released_server import followed
 from tests.support.requester import Json, Requester, error_of
+from tests.support.served_in_thread import ServedInThread
 
 pytestmark = pytest.mark.peer
 
@@ -201,7 +201,7 @@ def test_source_with_an_invalid_filter_subject_is_rejected(server: Requester) ->
     unfit: Fields = {"sources": [{"name": "O", "filter_subject": "a..b"}]}
     mirror: Fields = {"name": "F", "mirror": {"name": "O", "filter_subject": "o.a"}}
     said: list[object] = []
-    with InProcessServer() as process, Requester(("127.0.0.1", process.port)) as other:
+    with ServedInThread() as process, Requester(("127.0.0.1", process.port)) as other:
         for name, fields in KNOWN.items():
             other.ask(f"STREAM.CREATE.{name}", {"name": name, **fields})
         for each in (other, server):

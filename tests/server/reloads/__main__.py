@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.server.reloads.generator import Site, draw_pair
 from tests.server.reloads.judge import find_differences
-from tests.server.reloads.peers import Loop
+from tests.support.served_in_thread import Loop
 
 
 def main() -> int:

@@ -21,8 +21,9 @@ from refjs.server.options import ClusterConfig, LeafConfig, ServerOptions, TlsCo
 from refjs.server.server import Server
 from refjs.testing.identities import user_token
 from tests.server.reloads.generator import HOST, ConfigPair, Settings, Site
-from tests.server.reloads.peers import Loop, Peer, make_context
+from tests.server.reloads.peers import Peer, make_context
 from tests.support import websocket_bytes
+from tests.support.served_in_thread import Loop
 from tests.support.token_cluster import Realm
 from tests.support.waiting import eventually
 

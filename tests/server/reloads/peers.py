@@ -1,61 +1,20 @@
-"""Servers in this process, and blocking peers that connect to their real listeners."""
+"""Blocking peers that connect to the real listeners of a server."""
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import json
 import socket
 import ssl
-import threading
-from collections.abc import Coroutine, Iterator
-from contextlib import contextmanager
 from functools import cache
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
-from refjs.server.commands import running
-from refjs.server.options import ServerOptions, TlsConfig
-from refjs.server.server import Server
+from refjs.server.options import TlsConfig
 from tests.server.reloads.generator import HOST
 from tests.support.certificates import Pair
 from tests.support.waiting import eventually
 
-T = TypeVar("T")
 _PATIENCE: Final = 60.0
-
-
-@final
-class Loop:
-    """An event loop in a second thread, on which all servers run."""
-
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
-        self._thread.start()
-
-    def call(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run ``work`` on the loop, and return its result."""
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(_PATIENCE)
-
-    @contextmanager
-    def serve(self, options: ServerOptions) -> Iterator[Server]:
-        """Start a server as ``refjs serve`` does, but without signal handlers."""
-        server = Server(options, running.open_log(options))
-        try:
-            running.write_pid_file(options)
-            self.call(server.start())
-            running.write_ports_file(server)
-            yield server
-            assert not server.failure.done(), server.failure.exception()
-        finally:
-            self.call(server.close())
-            server.log.close()
-
-    def close(self) -> None:
-        """Stop the loop."""
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        self._loop.close()
 
 
 @cache

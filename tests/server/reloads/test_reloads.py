@@ -17,7 +17,7 @@ from refjs.server.options import ClusterConfig, LeafConfig, LeafRemote, ServerOp
 from refjs.server.reload import check_and_describe_changes
 from tests.server.reloads.generator import Site, draw_pair
 from tests.server.reloads.judge import find_differences
-from tests.server.reloads.peers import Loop
+from tests.support.served_in_thread import Loop
 
 _TLS: Final = TlsConfig()
 _EVERY_BLOCK: Final = ServerOptions(
