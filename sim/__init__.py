@@ -4,12 +4,11 @@ Every run is checked for violations and can be replayed from its seed.
 
 - ``world`` simulates time, randomness, networks, disks and server processes.
 - ``plans`` describes a run as data, consisting of client actions and ``faults``.
-- ``clients`` contains simulated applications that use the real NATS protocol.
-- ``cluster`` builds a bare Raft group, a complete cluster or a standalone server, and can imitate nats-server releases.
+- ``clients`` contains simulated applications that use the real NATS protocol, and ``traces`` the traces that they play.
+- ``deployments`` builds a bare Raft group, a cluster, leaf nodes or a standalone server, and can imitate nats-server.
 - ``histories`` records runs, ``checkers`` verifies the histories, and ``analysis`` derives further data from them.
 - ``scenarios`` defines and runs the tests, and ``search`` looks for failing plans and shrinks them.
 - ``app`` runs a user's asyncio application in the simulated world.
-- ``programs`` runs a user's command against test servers, with faults that are tied to its messages.
 - ``whatif`` predicts the impact of failures on a user's configuration.
 - ``real`` plays plans against real server processes.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
@@ -27,9 +26,9 @@ if TYPE_CHECKING:
     from sim.app.timeline import timeline
     from sim.checkers.catalogue import check_history
     from sim.clients.recorder import Servers, record
-    from sim.cluster.jetstream_cluster import JetStreamCluster
-    from sim.cluster.profiles import SAFE
-    from sim.cluster.raft_group import RaftGroup
+    from sim.deployments.jetstream_cluster import JetStreamCluster
+    from sim.deployments.profiles import SAFE
+    from sim.deployments.raft_group import RaftGroup
     from sim.plans.plan import Plan, load_plan
     from sim.real.runner import RealRun, run_real
     from sim.scenarios.custom import load_scenario
@@ -53,9 +52,9 @@ else:
             "sim.search.applications": ("first_failure",),
             "sim.checkers.catalogue": ("check_history",),
             "sim.clients.recorder": ("Servers", "record"),
-            "sim.cluster.jetstream_cluster": ("JetStreamCluster",),
-            "sim.cluster.profiles": ("SAFE",),
-            "sim.cluster.raft_group": ("RaftGroup",),
+            "sim.deployments.jetstream_cluster": ("JetStreamCluster",),
+            "sim.deployments.profiles": ("SAFE",),
+            "sim.deployments.raft_group": ("RaftGroup",),
             "sim.plans.plan": ("Plan", "load_plan"),
             "sim.scenarios.custom": ("load_scenario",),
             "sim.real.runner": ("RealRun", "run_real"),

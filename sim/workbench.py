@@ -21,7 +21,7 @@ from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.support.durations import Duration, nanoseconds
 from refjs.testing.virtual import VirtualServer
-from sim.leafnodes.link import PORT, LeafLink
+from sim.deployments.leafnodes.link import PORT, LeafLink
 
 _ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND

@@ -39,7 +39,7 @@ from sim.app.services import PROCESS, Process, Start
 from sim.app.sockets import PORT, SimulatedTransport
 from sim.app.tasks import Tasks
 from sim.app.threads import interrupt_endless_loops
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.histories.records import AppRan
 from sim.plans.actions import ADMINISTRATOR, CrashService
 from sim.plans.plan import Plan

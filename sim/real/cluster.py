@@ -14,7 +14,7 @@ from sim.clients.application import Application
 from sim.clients.real_time import Live, LiveLine
 from sim.clients.session import Caller
 from sim.clients.workload import Workload
-from sim.cluster.console import Console
+from sim.deployments.console import Console
 from sim.faults.targets import Reply
 from sim.histories.file_change import FileChange
 from sim.histories.history import History

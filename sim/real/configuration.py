@@ -18,7 +18,7 @@ from refjs.conf.values import ConfigError, Content, Date, Value
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
 from refjs.testing.sockets import LOOPBACK
-from sim.cluster.configuration import OPERATOR
+from sim.deployments.configuration import OPERATOR
 from sim.real.processes import RealHost
 from sim.whatif.nats_conf import redact_parser_error
 from sim.world.settings import ServerSettings

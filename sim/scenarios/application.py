@@ -17,8 +17,8 @@ from refjs.observation.stalls import STALL_AFTER, Conduct, has_suspect, judge_st
 from refjs.support.bad_input import BadInputError
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.profiles import NATS_2_15, SAFE
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.profiles import NATS_2_15, SAFE
 from sim.faults import LEADER, Fault, Kill, Partition, Pause, PowerFailure, StepDown
 from sim.histories.history import History
 from sim.histories.records import AppEvent, AppRan

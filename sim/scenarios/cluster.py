@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 from refjs.core.types.rng import Rng
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, BadWeather, Fault, Kill, Partition, PowerFailure, Upgrade
 from sim.plans.actions import STREAM, AddStream, default_workload
 from sim.plans.plan import Plan

@@ -10,8 +10,8 @@ from typing import Final
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Ambush, Blow, Cue, Fate, Fault, StepDown, Victim
 from sim.plans.actions import Action, AddConsumer, AddStream, Follow, Publish, Work
 from sim.plans.plan import Plan

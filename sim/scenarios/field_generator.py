@@ -14,7 +14,7 @@ from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_or
 import msgspec
 
 from refjs.core.types.rng import Rng
-from sim.cluster.long_work import LONG_WORK_CUES
+from sim.deployments.long_work import LONG_WORK_CUES
 from sim.faults import LEADER, Cue, Fate, Fault, HandOver
 
 ELECTION_MS: Final = 600, 2_000

@@ -1,7 +1,7 @@
 """Published nats-server bugs, each with a link, a plan that reproduces it, and the expected violation.
 
-Each plan has only a few publishes and faults, so that it is easy to read. A profile from ``sim.cluster.profiles`` makes
-the servers imitate the affected release.
+Each plan has only a few publishes and faults, so that it is easy to read. A profile from ``sim.deployments.profiles``
+makes the servers imitate the affected release.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from refjs.core.types.units import SECOND
-from sim.cluster.profiles import NATS_2_10_21, NATS_2_10_22, NATS_2_12_1, NATS_2_15, KnownBug, Profile
+from sim.deployments.profiles import NATS_2_10_21, NATS_2_10_22, NATS_2_12_1, NATS_2_15, KnownBug, Profile
 from sim.faults import (
     LEADER,
     BadWeather,

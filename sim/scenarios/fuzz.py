@@ -15,9 +15,9 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from sim.checkers.online.stepped_removals import judge_stepped_removals
 from sim.clients.concurrent_admin import TAGS, TIMEOUT_NS
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.small_sizes import small_sizes
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.small_sizes import small_sizes
+from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import (
     BitFlips,
     Fault,

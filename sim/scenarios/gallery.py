@@ -17,9 +17,9 @@ from functools import partial
 from typing import Final, final
 
 from sim.checkers.verdict import Kind
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.profiles import NATS_2_15, SAFE, Profile
-from sim.cluster.raft_group import RaftGroup
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.profiles import NATS_2_15, SAFE, Profile
+from sim.deployments.raft_group import RaftGroup
 from sim.scenarios.findings import Finding
 from sim.scenarios.scenario import Run, Scenario, run
 from sim.world.setup import Setup

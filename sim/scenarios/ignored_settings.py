@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
 from refjs.support.terminal import escape_control_chars
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.raft_group import RaftGroup
-from sim.cluster.raft_steps import RaftSteps
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.leafnodes.deployment import LeafDeployment
+from sim.deployments.raft_group import RaftGroup
+from sim.deployments.raft_steps import RaftSteps
+from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Fault, Quota, Reconfigure, Rekey, Reshape, StepDown, Upgrade
 from sim.histories.history import History
-from sim.leafnodes.deployment import LeafDeployment
 from sim.plans.plan import Plan, check
 from sim.scenarios.scenario import Scenario, deploy
 from sim.wording import join_with_and

@@ -6,9 +6,9 @@ from typing import Final
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
+from sim.deployments.leafnodes.deliveries import leaf_deliveries
+from sim.deployments.leafnodes.deployment import CLUSTER_SIZE, RECOVERY_NS, LeafDeployment
 from sim.faults import Clog, Fault, Kill, Partition, Pause, PowerFailure, SlowLinks
-from sim.leafnodes.deliveries import leaf_deliveries
-from sim.leafnodes.deployment import CLUSTER_SIZE, RECOVERY_NS, LeafDeployment
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import DRAIN_NS, Scenario
 from sim.world.setup import Setup

@@ -17,11 +17,11 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND
 from sim.checkers.online.stepped_removals import call_first, judge_stepped_removals
 from sim.checkers.online.whole_operations import judge_whole_operations
-from sim.cluster import final_state
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.long_work import LONG_WORK_CUES
-from sim.cluster.small_sizes import small_sizes
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments import final_state
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.long_work import LONG_WORK_CUES
+from sim.deployments.small_sizes import small_sizes
+from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Ambush, Blow, Cue, Fate, Fault, Victim
 from sim.plans.actions import STREAM, Vary
 from sim.plans.plan import Plan

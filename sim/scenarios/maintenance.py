@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import (
     LEADER,
     Decommission,

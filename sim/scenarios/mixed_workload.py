@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.rng import Rng
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, Fault, Kill, Partition, PowerFailure
 from sim.plans.actions import (
     Action,

@@ -8,7 +8,7 @@ from typing import Final
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from sim.checkers.account_changes import check_logins_match_accounts
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import Fault, Kill, Partition, PowerFailure
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import Scenario

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Final
 
 from refjs.core.types.rng import Rng
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import LEADER, Fault, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Publish, Pull
 from sim.plans.plan import Plan

@@ -16,8 +16,8 @@ from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import NOBODY
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
-from sim.cluster.raft_group import RaftGroup
-from sim.cluster.raft_steps import RaftSteps
+from sim.deployments.raft_group import RaftGroup
+from sim.deployments.raft_steps import RaftSteps
 from sim.faults import (
     Ambush,
     BadWeather,

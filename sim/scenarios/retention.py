@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.rng import Rng
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import Fault, Kill, Partition
 from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Publish, Pull
 from sim.plans.plan import Plan

@@ -18,7 +18,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
-from sim.cluster.profiles import PROFILES
+from sim.deployments.profiles import PROFILES
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed

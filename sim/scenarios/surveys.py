@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import HandOver
 from sim.plans.actions import AddStream, Burst, Survey
 from sim.plans.plan import Plan

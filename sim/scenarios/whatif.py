@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.standalone_server import StandaloneServer
 from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.plans.plan import Plan

@@ -18,7 +18,7 @@ from msgspec.structs import asdict, replace
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Contend, KeyValue, Publish, Pull, Work
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import pick_one

@@ -1,4 +1,4 @@
-"""The server releases that a simulation can imitate. ``sim.cluster.profiles`` defines their behaviour."""
+"""The server releases that a simulation can imitate. ``sim.deployments.profiles`` defines their behaviour."""
 
 from __future__ import annotations
 

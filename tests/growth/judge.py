@@ -15,7 +15,7 @@ from typing import Final
 
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.types.units import MILLISECOND
-from sim.cluster.small_sizes import small_sizes
+from sim.deployments.small_sizes import small_sizes
 from tests.growth.operations import OPERATIONS
 from tests.growth.servers import Cost
 from tests.growth.states import BODY_SIZE, DIRECTIONS, Setup, State

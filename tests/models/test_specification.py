@@ -10,9 +10,9 @@ from msgspec.structs import replace as replace_struct
 
 from refjs.core.cluster.groups.logs import META
 from refjs.models.specification import spin
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.profiles import SAFE, Profile
-from sim.cluster.raft_group import RaftGroup
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.profiles import SAFE, Profile
+from sim.deployments.raft_group import RaftGroup
 from sim.faults import BitFlips, LostDisk
 from sim.histories.history import History
 from sim.plans.actions import Action, appending

@@ -9,7 +9,7 @@ import pytest
 
 from refjs.core.raft.config import RaftRules
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.histories.records import AckConfirmed, Completed, Delivered, Mark, Marked
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run

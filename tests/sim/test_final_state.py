@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from refjs.core.types.units import SECOND
-from sim.cluster import final_state
+from sim.deployments import final_state
 from sim.histories.history import History
 from sim.histories.records import Observed
 from sim.world.world import World

@@ -12,7 +12,7 @@ import pytest
 
 from refjs.cli.main import main
 from sim.checkers.verdict import Kind
-from sim.cluster.profiles import NATS_2_12_1, PROFILES, SAFE, KnownBug
+from sim.deployments.profiles import NATS_2_12_1, PROFILES, SAFE, KnownBug
 from sim.plans.plan import parse_plan
 from sim.scenarios.findings import FINDINGS, Finding
 from sim.scenarios.gallery import Reproduction, find_matching_violation, play, show

@@ -14,7 +14,7 @@ from refjs.core.cluster.routes import codec
 from refjs.core.cluster.routes.interest import ClusterInterest
 from refjs.core.engine.router import RouteTo
 from sim.checkers.verdict import Kind
-from sim.leafnodes.deliveries import DeliveryChecker, Subscriber
+from sim.deployments.leafnodes.deliveries import DeliveryChecker, Subscriber
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run

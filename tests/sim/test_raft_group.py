@@ -13,7 +13,7 @@ import pytest
 
 from refjs.core.raft.config import RaftRules
 from sim.checkers.verdict import Kind
-from sim.cluster.raft_group import RaftGroup
+from sim.deployments.raft_group import RaftGroup
 from sim.scenarios.raft_group import raft_group
 from sim.scenarios.scenario import Run, generate_plan, run
 

@@ -10,7 +10,7 @@ from refjs.core.engine.events import ConnectionClosed, DiskSynced, Received
 from refjs.core.types.units import ConnId, ServerId
 from refjs.core.wire.operations import Operation
 from refjs.core.wire.parser import Parser
-from sim.cluster.read_batching import pop_merged_event
+from sim.deployments.read_batching import pop_merged_event
 
 ONE, OTHER = ConnId(1), ConnId(2)
 PEER = ServerId("n2")

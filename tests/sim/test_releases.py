@@ -7,7 +7,7 @@ import pytest
 
 from refjs.cli.main import main
 from sim.checkers.verdict import Kind
-from sim.cluster.profiles import PROFILES
+from sim.deployments.profiles import PROFILES
 from sim.faults import PowerFailure
 from sim.plans.plan import Plan, parse_plan
 from sim.scenarios.registry import SCENARIOS

@@ -9,7 +9,7 @@ import pytest
 from refjs.core.replica.stream_log import StreamLog
 from refjs.core.stream import message_index, store
 from sim import SCENARIOS, Plan, run
-from sim.cluster.small_sizes import small_sizes
+from sim.deployments.small_sizes import small_sizes
 from sim.plans.actions import AddConsumer, AddStream, Ids, Publish, Pull
 from sim.plans.plan import BadPlanError
 from sim.world.setup import Setup
@@ -63,7 +63,7 @@ def test_an_idle_compressed_stream_stops_writing_checkpoints(monkeypatch: pytest
 
 def test_small_sizes_refuses_a_compiled_core(monkeypatch: pytest.MonkeyPatch) -> None:
     """A compiled core's constants cannot be changed, so the run would silently use the normal sizes."""
-    monkeypatch.setattr("sim.cluster.small_sizes.COMPILED", True)
+    monkeypatch.setattr("sim.deployments.small_sizes.COMPILED", True)
 
     with pytest.raises(BadPlanError, match="require the uncompiled core"):
         run(SCENARIOS["fuzz_small"], 0)

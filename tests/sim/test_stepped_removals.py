@@ -20,7 +20,7 @@ from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from sim import SCENARIOS, Plan, run
 from sim.checkers.online.stepped_removals import SteppedRemovals, judge_stepped_removals
-from sim.cluster.small_sizes import small_sizes
+from sim.deployments.small_sizes import small_sizes
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.plans.plan import parse_plan
 from sim.world.setup import Setup

@@ -38,7 +38,7 @@ from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from refjs.core.wire.parser import Parser
 from refjs.server.machine.crypto import LibraryCrypto
-from sim.cluster.small_sizes import get_turn_limits
+from sim.deployments.small_sizes import get_turn_limits
 
 __all__ = ["EPOCH", "LATENCY", "NO_RESPONDERS", "SYNC", "Client", "ClusterNet", "Loses", "cluster", "stocked_cluster"]
 

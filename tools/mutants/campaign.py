@@ -21,8 +21,8 @@ from refjs.core.raft.config import RaftRules
 from refjs.support.bad_input import BadInputError
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Kind
-from sim.cluster.profiles import SAFE
-from sim.cluster.raft_group import RaftGroup
+from sim.deployments.profiles import SAFE
+from sim.deployments.raft_group import RaftGroup
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, run

@@ -22,8 +22,8 @@ import msgspec
 
 from refjs.core.types.rng import Rng
 from refjs.support.terminal import Progress
-from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.conformance_pass import conformance_plans
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.plans.plan import Plan
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.scenarios.registry import scenario_named

@@ -19,9 +19,9 @@ class RaftRules:
     """Switches that make a server deviate from Raft. All switches are off by default, which is safe.
 
     A deviation from Raft has a switch only if the simulator must enable the deviation for a single server or a single
-    run. The simulator models each nats-server release as a set of ``RaftRules`` switches (``sim.cluster.profiles``).
-    The model checker explores the effect of each switch. Other injected bugs need no switch, because ``tools.mutants``
-    replaces a core function for the whole process.
+    run. The simulator models each nats-server release as a set of ``RaftRules`` switches
+    (``sim.deployments.profiles``). The model checker explores the effect of each switch. Other injected bugs need no
+    switch, because ``tools.mutants`` replaces a core function for the whole process.
     """
 
     vote_before_sync: bool = False

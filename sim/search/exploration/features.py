@@ -19,7 +19,7 @@ from refjs.core.raft.messages import Entry, EntryKind
 from refjs.core.replica.entries import ForConsumer, GroupCodec, Publishes
 from refjs.core.replica.metadata_entries import MetadataCodec
 from refjs.core.types.units import MILLISECOND, Nanos
-from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.histories.history import History
 from sim.histories.records import (
     Completed,

@@ -12,7 +12,7 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.segments import Segments
 from refjs.core.storage.write_ahead_log import Wal
 from refjs.core.stream.page_encoding import decode_page, encode_page
-from sim.cluster.keys import Keys
+from sim.deployments.keys import Keys
 
 
 def written(disk: MemoryDisk, directory: str, data: bytes) -> list[int]:

@@ -12,8 +12,8 @@ from refjs.core.raft.state import Role
 from refjs.core.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
-from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.commands.plan_commands import run_plan
+from sim.deployments.raft_observer import RaftObserver, Seen
 from sim.faults import (
     Bridge,
     ClockDrift,

@@ -20,7 +20,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND
 from sim import SCENARIOS, Plan, run
 from sim.checkers.verdict import Kind
-from sim.cluster.keys import Keys
+from sim.deployments.keys import Keys
 from sim.faults import DiskFull, Fault, Kill, Quota, Rekey
 from sim.histories.history import History
 from sim.histories.records import Delivered, Mark, Marked, VectorPlayed

@@ -10,7 +10,7 @@ import pytest
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim import faults
-from sim.cluster.raft_group import RaftGroup
+from sim.deployments.raft_group import RaftGroup
 from sim.faults import Fault
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked

@@ -15,8 +15,8 @@ from refjs.core.raft.config import RaftRules
 from refjs.core.types.rng import Rng
 from refjs.testing.virtual import VirtualServer
 from sim.checkers.verdict import Kind
-from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.standalone_server import StandaloneServer
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.standalone_server import StandaloneServer
 from sim.histories.records import Completed, Delivered, FloorSeen, Mark, Marked, Outcome
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Deploy, run

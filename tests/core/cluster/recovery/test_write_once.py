@@ -16,7 +16,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
-from sim.cluster.keys import Keys
+from sim.deployments.keys import Keys
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.crash_images import CrashImages, bodies_in, recovered_replica
 

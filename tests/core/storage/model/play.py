@@ -12,7 +12,7 @@ from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import STREAM
 from refjs.conform.traces.trace import MARK, Request, Trace
 from refjs.core.storage import segment_names
-from sim.cluster.small_sizes import small_sizes
+from sim.deployments.small_sizes import small_sizes
 from tests.core.storage.model import judge
 from tests.core.storage.model.faults import Faults
 from tests.core.storage.model.schedule import END, Schedule

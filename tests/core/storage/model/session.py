@@ -18,7 +18,7 @@ from refjs.core.engine.turn import TurnLimits
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
-from sim.cluster.keys import Keys
+from sim.deployments.keys import Keys
 from sim.world.disk import Fate
 from tests.core.storage.model import judge
 from tests.core.storage.model.contents import MODELLED_HEADERS, UNMODELLED_SETTINGS, Contents, Message

@@ -4,8 +4,8 @@ A release profile combines three kinds of setting:
 
 - Variations of the Raft rules (``refjs.core.raft.config``), which are options of the production Raft code.
 - Disk behaviour, such as delayed fsync (``sim.world.disk``).
-- Known bugs in log recovery (``sim.cluster.faulty_logs``) or at runtime (``sim.cluster.faulty_replicas``), which the
-  simulator injects without changing production code.
+- Known bugs in log recovery (``sim.deployments.faulty_logs``) or at runtime (``sim.deployments.faulty_replicas``),
+which the simulator injects without changing production code.
 
 The behaviour of each nats-server release is taken from public bug reports, documentation and commit messages. If the
 public sources describe only the symptom of a bug, the simulated cause is our own interpretation.

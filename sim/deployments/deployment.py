@@ -13,7 +13,7 @@ from refjs.core.wire.parser import Parser
 from sim.clients.application import Application
 from sim.clients.session import Caller
 from sim.clients.workload import Workload
-from sim.cluster import final_state
+from sim.deployments import final_state
 from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark

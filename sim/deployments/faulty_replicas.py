@@ -1,9 +1,9 @@
 """Raft replicas that reproduce runtime data-loss bugs from nats-server releases.
 
-Each runtime bug listed in ``sim.cluster.profiles`` is a small class that hooks into the steps of the unmodified Raft
-implementation. Unlike the bugs in ``tools.mutants``, the nats-server bugs need no patches or switches in the production
-code. A bug that is implemented as a hook can be enabled on a single server, can keep its own state, and also works in
-the compiled build.
+Each runtime bug listed in ``sim.deployments.profiles`` is a small class that hooks into the steps of the unmodified
+Raft implementation. Unlike the bugs in ``tools.mutants``, the nats-server bugs need no patches or switches in the
+production code. A bug that is implemented as a hook can be enabled on a single server, can keep its own state, and also
+works in the compiled build.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from refjs.core.raft.durable_state import NOBODY, HardState
 from refjs.core.raft.messages import AppendEntries, AppendRejected, Entry, Members, Message, Snapshot
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from sim.cluster.profiles import KnownBug, Profile
+from sim.deployments.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
 from sim.world.replica import (
     Asked,
@@ -353,8 +353,8 @@ _KINDS: Final[Mapping[KnownBug, type[_BugBehaviour]]] = {
 }
 """The class that simulates each nats-server bug that affects a running Raft replica.
 
-Bugs that occur at startup are simulated in ``sim.cluster.faulty_logs``. Bugs that need a complete server are simulated
-by the functions at the end of this module.
+Bugs that occur at startup are simulated in ``sim.deployments.faulty_logs``. Bugs that need a complete server are
+simulated by the functions at the end of this module.
 """
 
 

@@ -12,7 +12,7 @@ from refjs.core.raft.messages import Entry, EntryKind, Members, Peers, Snapshot
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.records import FRAME_SIZE, OVERHEAD, parse_record, size_without_trailing_zeros
 from refjs.core.storage.write_ahead_log import Recovery, Wal
-from sim.cluster.profiles import KnownBug, Profile
+from sim.deployments.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
 
 

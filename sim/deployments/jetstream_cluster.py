@@ -61,17 +61,17 @@ from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Store
 from sim.checkers.reference.judge import ReferenceJudge
 from sim.clients.tenants import Tenants
-from sim.cluster import final_state
-from sim.cluster.configuration import Configuration
-from sim.cluster.console import Console
-from sim.cluster.deployment import Port, Served
-from sim.cluster.faulty_logs import inject_recovery_bugs
-from sim.cluster.faulty_replicas import restore_stale_metadata, snapshot_metadata, treat_pending_as_acked
-from sim.cluster.long_work import list_long_work_cues
-from sim.cluster.profiles import SAFE, KnownBug, Profile, ServerProfiles
-from sim.cluster.raft_observer import RaftObserver, Seen
-from sim.cluster.read_batching import pop_merged_event
-from sim.cluster.small_sizes import get_turn_limits
+from sim.deployments import final_state
+from sim.deployments.configuration import Configuration
+from sim.deployments.console import Console
+from sim.deployments.deployment import Port, Served
+from sim.deployments.faulty_logs import inject_recovery_bugs
+from sim.deployments.faulty_replicas import restore_stale_metadata, snapshot_metadata, treat_pending_as_acked
+from sim.deployments.long_work import list_long_work_cues
+from sim.deployments.profiles import SAFE, KnownBug, Profile, ServerProfiles
+from sim.deployments.raft_observer import RaftObserver, Seen
+from sim.deployments.read_batching import pop_merged_event
+from sim.deployments.small_sizes import get_turn_limits
 from sim.faults.targets import Reply
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked

@@ -21,10 +21,10 @@ from refjs.core.raft.state import Role
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.replica_audit import copy_to_memory_disk
-from sim.cluster.faulty_logs import inject_recovery_bugs
-from sim.cluster.faulty_replicas import BuggyReplica
-from sim.cluster.profiles import SAFE, Profile, ServerProfiles
-from sim.cluster.raft_observer import RaftObserver, Seen
+from sim.deployments.faulty_logs import inject_recovery_bugs
+from sim.deployments.faulty_replicas import BuggyReplica
+from sim.deployments.profiles import SAFE, Profile, ServerProfiles
+from sim.deployments.raft_observer import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark, Observed, Outcome, Unequal
 from sim.plans.actions import Action, Ids, Publish

@@ -11,7 +11,7 @@ import msgspec
 from refjs.core.types.units import SECOND, Nanos
 from sim.clients.application import Application
 from sim.clients.session import Answer, Caller, NoAnswer, Session, no_responders
-from sim.cluster.configuration import OPERATOR
+from sim.deployments.configuration import OPERATOR
 from sim.faults.targets import Reply
 from sim.histories.records import Outcome
 from sim.histories.response import read_response

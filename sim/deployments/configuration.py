@@ -17,7 +17,7 @@ from refjs.core.engine.events import SecurityChanged
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.types.units import MILLISECOND
-from sim.cluster.keys import Keys
+from sim.deployments.keys import Keys
 from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings, TraceSettings
 
 OPERATOR: Final = UserConfig("operator", "secret")

@@ -21,7 +21,7 @@ from refjs.core.raft.state import Role
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, Nanos, ServerId
 from refjs.models.raft_server import describe_message
-from sim.cluster.raft_observer import RaftObserver, Seen
+from sim.deployments.raft_observer import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark
 from sim.plans.actions import Action, Step

@@ -35,12 +35,12 @@ from sim.checkers.online.durable_replies import DurableReplies
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
 from sim.checkers.reference.judge import ReferenceJudge
-from sim.cluster import final_state
-from sim.cluster.configuration import Configuration
-from sim.cluster.deployment import Port, Served
-from sim.cluster.long_work import list_long_work_cues
-from sim.cluster.profiles import SAFE, ServerProfiles
-from sim.cluster.small_sizes import get_turn_limits
+from sim.deployments import final_state
+from sim.deployments.configuration import Configuration
+from sim.deployments.deployment import Port, Served
+from sim.deployments.long_work import list_long_work_cues
+from sim.deployments.profiles import SAFE, ServerProfiles
+from sim.deployments.small_sizes import get_turn_limits
 from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError

@@ -14,10 +14,10 @@ from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from sim.checkers.verdict import Finding, format_violation
+from sim.deployments.leafnodes.deliveries import DeliveryChecker, Published, Subscriber
+from sim.deployments.leafnodes.servers import SiteServer
 from sim.histories.history import History
 from sim.histories.records import CrossingsChecked, Quieted
-from sim.leafnodes.deliveries import DeliveryChecker, Published, Subscriber
-from sim.leafnodes.servers import SiteServer
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError
 from sim.world.network import MILLION, Network
