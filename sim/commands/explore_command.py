@@ -17,6 +17,7 @@ from rich.text import Text
 from refjs.core.types.rng import Rng
 from refjs.search.run import SearchRun
 from refjs.support.bad_input import BadInputError
+from refjs.support.core_build import COMPILED
 from refjs.support.headline import COLORS
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from sim.checkers.headline import describe_failure
@@ -24,6 +25,7 @@ from sim.checkers.verdict import Kind
 from sim.commands.verdict_table import judge_runs
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.reach import measure_reach
 from sim.search.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
 from sim.search.shrinking import plan_size
 from sim.wording import format_count
@@ -60,9 +62,17 @@ def run_exploration(args: Namespace) -> int:
         journal.save_unshrunk_plans()
         verdict = search.conclude(judge_runs(journal.runs), format_count(journal.runs.total(), "run"))
         verdict.print_headline(stderr=args.json)
+        print(_describe_reach(corpus), file=sys.stderr if args.json else sys.stdout)
         if not args.json:
             print(f"{journal.progress_summary()}; resume with: refjs sim explore --out {args.out}")
     return verdict.code
+
+
+def _describe_reach(corpus: Corpus) -> str:
+    if COMPILED:
+        return "functions entered: not measured, because the core is compiled"
+    shares = [f"{name} {100 * each.entered // each.functions} %" for name, each in measure_reach(corpus.hits).items()]
+    return f"functions entered: {', '.join(shares)}"
 
 
 @final

@@ -25,7 +25,8 @@ def record_from_exception(at: Nanos, error: Exception) -> Failed:
     while origin.__cause__ is not None and origin.__cause__.__traceback__ is not None:
         origin = origin.__cause__
         notes = getattr(origin, "__notes__", notes)
-    *callers, frame = extract_tb(origin.__traceback__)
+    # The probes that measure an exploration's reach must not change the history.
+    *callers, frame = (each for each in extract_tb(origin.__traceback__) if not each.filename.endswith("reach.py"))
     what = f"{type(error).__name__}: {error}"
     if isinstance(error, AssertionError) and (condition := _find_assert_condition(frame)):
         what = f"the assertion `{condition}` failed" + (f": {error}" if str(error) else "")

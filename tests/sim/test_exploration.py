@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from itertools import islice
 from pathlib import Path
 from typing import Final
@@ -9,7 +10,9 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
+from refjs.core.storage.codec import Reader
 from refjs.core.types.rng import Rng
+from refjs.core.types.steps import finish, sort_in_steps
 from sim.checkers.verdict import Kind
 from sim.clients.vector_client import vectors_expected_to_pass
 from sim.conformance_pass import conformance_plans
@@ -23,6 +26,7 @@ from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.search.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.search.exploration.mutators import FUZZ, SHARES, apply_mutators
+from sim.search.exploration.reach import list_core_functions, measure_reach, record_entered_functions
 from sim.search.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
 from sim.traces.adaptation import list_recorded_traces
 from sim.world.setup import Setup
@@ -145,6 +149,20 @@ def test_measuring_coverage_does_not_change_the_run() -> None:
     assert any("Publish > " in what for what in found.coverage)
 
 
+def test_reach_counts_the_functions_that_were_called() -> None:
+    """Methods, properties and generators count from their first call, and every function gets its own code back."""
+    before = [each.__code__ for each in list_core_functions().values()]
+    with record_entered_functions() as entered:
+        reader = Reader(b"\x01\x02")
+        assert (reader.u64(), reader.offset, reader.u64()) == (1, 1, 2)
+        assert finish(sort_in_steps([2, 1])) == [1, 2]
+
+    names = {name.removeprefix("refjs.core.") for name in entered}
+    assert {"storage.codec.Reader.offset", "storage.codec.Reader.u64", "types.steps.sort_in_steps"} <= names
+    assert (measure_reach(entered)["storage"].entered, measure_reach(entered)["raft"].entered) == (3, 0)
+    assert [each.__code__ for each in list_core_functions().values()] == before
+
+
 def test_corpus_keeps_only_new_coverage_and_locks_its_directory(tmp_path: Path) -> None:
     """A plan that reaches nothing new is not kept, a second exploration is refused, and a truncated line is ignored."""
     corpus = Corpus(tmp_path)
@@ -175,6 +193,7 @@ def test_explore_command_resumes_from_its_directory(tmp_path: Path, capsys: pyte
     main(words)
 
     assert "features covered" in first.out
+    assert re.search(r"functions entered: account 0 %, .*, raft [1-9]\d %", first.out)
     assert "resuming" in capsys.readouterr().err
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import replace as replace_record
 from functools import partial
 from heapq import heappop, heappush
@@ -30,6 +31,7 @@ from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.search.exploration.corpus import Corpus
 from sim.search.exploration.features import Features
 from sim.search.exploration.mutators import FUZZ, SHARES, generate_random_plan, mutate_plan
+from sim.search.exploration.reach import record_entered_functions
 from sim.search.shrinking import shrink
 from sim.search.workers import open_workers
 from sim.world.setup import Setup
@@ -79,14 +81,14 @@ class Execution(msgspec.Struct, frozen=True):
 
 
 def run_plan_with_coverage(plan: Plan) -> Execution:
-    """Run a plan and collect its coverage features."""
+    """Run a plan and collect its coverage features, which include the functions that it has entered."""
     collect_garbage()
     features = Features()
     scenario = scenario_named(plan.scenario or FUZZ)
-    outcome = run(
-        replace_record(scenario, deploy=features.wrap_deploy_for_coverage(scenario.deploy)), plan.seed or 0, plan
-    )
-    return _summarize_run(outcome, features.collect_features(outcome.history))
+    scenario = replace_record(scenario, deploy=features.wrap_deploy_for_coverage(scenario.deploy))
+    with nullcontext(set[str]()) if COMPILED else record_entered_functions() as entered:
+        outcome = run(scenario, plan.seed or 0, plan)
+    return _summarize_run(outcome, features.collect_features(outcome.history) | entered)
 
 
 def shrink_plan(plan: Plan) -> Execution:
