@@ -121,11 +121,10 @@ def run(args: argparse.Namespace, console: Console) -> int:
         return _report_deviations(args, console, campaign.state, found, search)
 
 
-def _judge_traces(state: CampaignState, found: Sequence[TraceDeviation], search: SearchRun) -> Verdict:
+def _judge_traces(state: CampaignState, search: SearchRun) -> Verdict:
     traces = format_count_with_noun(state.played - len(state.doubtful), "trace")
     if state.different:
-        kinds = ", ".join(each.mismatch.kind for each in found[:_SHRUNK])
-        verdict = Verdict.failed(f"the server differs from refjs in {len(state.different):,} of {traces} ({kinds})")
+        verdict = Verdict.failed(f"the server differs from refjs in {len(state.different):,} of {traces}")
     elif state.untold and not state.same:
         verdict = Verdict.inconclusive(f"none of {traces} could be compared with refjs")
     else:
@@ -166,11 +165,11 @@ def _shortest_deviation_per_symptom(deviations: Sequence[TraceDeviation]) -> lis
 def _report_deviations(
     args: argparse.Namespace, console: Console, state: CampaignState, found: Sequence[TraceDeviation], search: SearchRun
 ) -> Exit:
-    verdict, secrets = _judge_traces(state, found, search), Secrets.from_target(args.url, args.start)
+    verdict, secrets = _judge_traces(state, search), Secrets.from_target(args.url, args.start)
     for deviation in found:
         lines = secrets.redact(describe_deviation(deviation)).split("\n")
         console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
-    verdict._replace(headline=secrets.redact(verdict.headline)).print_headline(stderr=console.stderr)
+    verdict.print_headline(stderr=console.stderr)
     console.print(f"Traces: {state}.", soft_wrap=True)
     if args.json is not None:
         summary = verdict.as_json() | {"verdict": verdict.word} | msgspec.structs.asdict(state)
