@@ -358,6 +358,21 @@ def test_dask_cluster_gives_the_same_results_as_a_local_run(capsys: pytest.Captu
 
 
 @pytest.mark.slow
+def test_application_and_exploration_run_on_a_dask_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """An application's first failure does not depend on the workers, even if two threads share a Dask worker."""
+    distributed = pytest.importorskip("distributed")
+    (tmp_path / "dice.py").write_text("import random\nasync def main(servers):\n    assert random.randrange(4)\n")
+    app = ["sim", "app", f"{tmp_path}/dice.py:main", "--seed", "1", "--json"]
+    explore = ["sim", "explore", "--scenario", "raft_fuzz", "--seed", "1", "--runs", "3", "--out", str(tmp_path)]
+    with distributed.LocalCluster(n_workers=1, threads_per_worker=2, dashboard_address=None) as cluster:
+        remote = ["--scheduler", cluster.scheduler_address]
+        assert [main([*app, *workers]) for workers in ([], ["--jobs", "2"], remote)] == [1, 1, 1]
+        assert len(set(capsys.readouterr().out.splitlines())) == 1
+        assert main([*explore, *remote]) == 0
+    assert "held in 3 runs" in capsys.readouterr().out
+
+
+@pytest.mark.slow
 def test_losing_the_dask_scheduler_raises_a_clear_error() -> None:
     """If the scheduler disappears, the campaign reports it instead of waiting for the remaining runs."""
     distributed = pytest.importorskip("distributed")
