@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace as replace_struct
 
 from refjs.core.cluster.groups.logs import META
-from refjs.models.specification import spin
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.profiles import SAFE, Profile
 from sim.deployments.raft_group import RaftGroup
@@ -24,6 +23,7 @@ from sim.world.network import Network
 from sim.world.replica import GROUP
 from sim.world.setup import Setup
 from sim.world.world import World
+from tests.models.trace_validation import history_rejection_reason
 from tests.models.transitions import Transitions
 from tools.mutants.campaign import raft_rules_with_bug
 from tools.mutants.patch import apply_mutants, load_patch_mutants
@@ -91,19 +91,19 @@ def test_spec_rejects_a_restart_with_state_the_server_never_had(invented: str) -
     """The specification rejects a server that restarts with a term, vote, entries or snapshot that it never had."""
     found, missed = INVENTED[invented]
 
-    assert missed in spin.history_rejection_reason(3, [*ELECTED, f"again {found}"])
+    assert missed in history_rejection_reason(3, [*ELECTED, f"again {found}"])
 
 
 @pytest.mark.parametrize("found", ["0 1 0 1 1 0", "0 1 0 0 0 0"])
 def test_spec_lets_a_restart_keep_or_lose_an_unannounced_entry(found: str) -> None:
     """An entry that a server had but never announced may be present or missing after a restart."""
-    assert spin.history_rejection_reason(3, [*ELECTED, f"again {found}"]) == ""
+    assert history_rejection_reason(3, [*ELECTED, f"again {found}"]) == ""
 
 
 @pytest.mark.parametrize("first", range(0, 300, BATCH))
 def test_simulated_raft_groups_conform_to_the_spec(first: int) -> None:
     """Under kills, power failures, partitions and membership changes, a group follows a path of the specification."""
-    refused = {seed: spin.history_rejection_reason(3, recorded(CHAOS, seed)) for seed in range(first, first + BATCH)}
+    refused = {seed: history_rejection_reason(3, recorded(CHAOS, seed)) for seed in range(first, first + BATCH)}
 
     assert {seed: why for seed, why in refused.items() if why} == {}
 
@@ -124,7 +124,7 @@ def test_metadata_group_conforms_to_the_spec_under_chaos(seed: int) -> None:
     run(replace(scenario, deploy=deploy), seed, unbroken(scenario, seed))
 
     assert listeners[0].lines
-    assert spin.history_rejection_reason(3, listeners[0].lines) == ""
+    assert history_rejection_reason(3, listeners[0].lines) == ""
 
 
 @pytest.mark.parametrize("name", FAULTS)
@@ -136,10 +136,10 @@ def test_spec_rejects_runs_with_an_injected_bug(name: str) -> None:
     faulty = replace(intact, rules=raft_rules_with_bug(fault)) if fault.switch else intact
     scenario = replace(CHAOS, plan=TRIGGERS.get(fault.trigger, CHAOS.plan), clients=fault.clients or CHAOS.clients)
     with apply_mutants(mutant):
-        refused = spin.history_rejection_reason(3, recorded(scenario, 0, faulty))
+        refused = history_rejection_reason(3, recorded(scenario, 0, faulty))
 
     assert FAULTS[name] in refused
-    assert spin.history_rejection_reason(3, recorded(scenario, 0, intact)) == ""
+    assert history_rejection_reason(3, recorded(scenario, 0, intact)) == ""
 
 
 def test_recording_transitions_does_not_change_the_history() -> None:

@@ -13,8 +13,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
-from refjs.models.publishing import Claim, has_at_most_one_winner, is_each_batch_atomic, is_order_preserved
 from refjs.testing.virtual import VirtualClient, VirtualServer
+from tests.core.jetstream.publish_checks import Claim, has_at_most_one_winner, is_each_batch_atomic, is_order_preserved
 
 NAMES = ("one", "two", "three")
 SUBJECTS = ("s.a", "s.b")

@@ -8,7 +8,7 @@ last sequence could both succeed legitimately.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 
 class Claim(NamedTuple):
@@ -43,6 +43,3 @@ def is_each_batch_atomic(batches: Sequence[Sequence[str]], stored: Sequence[str]
         if found and [stored[index] for index in range(found[0], found[-1] + 1)] != list(batch):
             return False
     return True
-
-
-PROPERTY_IDS: Final = {"P5": is_order_preserved, "P7": has_at_most_one_winner, "P10": is_each_batch_atomic}
