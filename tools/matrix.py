@@ -26,7 +26,7 @@ from typing import Final
 
 from benchmarks.generated import put
 from refjs.conform import catalogue
-from refjs.conform.catalogue import CatalogueError, Property, Requirement
+from refjs.conform.catalogue import ID, CatalogueError, Requirement
 from refjs.conform.releases import RECORD
 from tools import release_page
 
@@ -36,6 +36,7 @@ SUMMARY: Final = "docs/spec/README.md"
 RELEASES: Final = "docs/spec/releases.md"
 SPEC: Final = "../docs/spec"  # as seen from TARGET
 WORDS_MAX: Final = 72
+_PROPERTY: Final = re.compile(r"\| ([A-Z]\d+) \| (\w+) \| (.*) \| ([^|]*) \|")
 
 KINDS: Final = ("test", "vector", "property")
 
@@ -48,6 +49,16 @@ the same way."""
 
 class MatrixError(Exception):
     """Something cites a requirement as the matrix cannot read it; one sentence for each place."""
+
+
+@dataclass(frozen=True)
+class Property:
+    """An invariant that must hold in every run, with how it is checked and the rules that depend on it."""
+
+    id: str
+    checked_by: str
+    text: str
+    requirements: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -104,12 +115,29 @@ _UNNAMED: Final = re.compile(r"^(- |\| )(?=(?:\*\*)?([A-Z]+(?:-[A-Z0-9]+)*-[0-9]
 def read(root: Path) -> Catalogue:
     """Return the catalogue of the repository at ``root``; raise ``CatalogueError`` where it contradicts itself."""
     folder = root / "docs" / "spec"
-    found = Catalogue(catalogue.load_rules(folder), catalogue.load_properties(folder))
+    found = Catalogue(catalogue.load_rules(folder), load_properties(folder))
     for name, known in found.properties.items():
         for identity in known.requirements:
             if identity not in found.rules:
                 raise CatalogueError(f"docs/spec/properties.md: {name} names {identity}, which is not a requirement")
     return found
+
+
+def load_properties(folder: Path) -> dict[str, Property]:
+    """Return the properties in ``folder/properties.md`` by ID, or an empty dict if the file is missing.
+
+    Raises ``CatalogueError`` if an ID is defined twice.
+    """
+    path = folder / "properties.md"
+    properties: dict[str, Property] = {}
+    for line in path.read_text(encoding="utf-8").splitlines() if path.is_file() else []:
+        row = _PROPERTY.fullmatch(line)
+        if row is None:
+            continue
+        if row[1] in properties:
+            raise CatalogueError(f"{row[1]} is defined twice in {path.name}")
+        properties[row[1]] = Property(row[1], row[2], row[3], tuple(ID.findall(row[4])))
+    return properties
 
 
 def with_anchors(text: str) -> str:

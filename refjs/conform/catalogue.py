@@ -1,8 +1,7 @@
 """Parses the specification rules in ``docs/spec`` into records with an ID, a text and a source.
 
 A rule is a Markdown list item that starts with its ID in bold. A long rule continues in a nested list. Each JetStream
-API error is written as a table row and also counts as a rule. The file ``properties.md`` has a table of the invariants
-that must hold in every simulation run. The parser ignores any text that is not a rule or an invariant. The coverage
+API error is written as a table row and also counts as a rule. The parser ignores any other text. The coverage
 matrix (``make matrix``) and the conformance reports use the parsed rules.
 """
 
@@ -31,7 +30,6 @@ _ANCHOR: Final = r'(?:<a id="[^"]*"></a>)?'
 _ITEM: Final = re.compile(rf"- {_ANCHOR}\*\*({ID.pattern})\*\* +(.*)")
 _ROW: Final = re.compile(rf"\| {_ANCHOR}({ID.pattern}) \|(.*)\|")
 _BELOW: Final = "\n  - "
-_PROPERTY: Final = re.compile(r"\| ([A-Z]\d+) \| (\w+) \| (.*) \| ([^|]*) \|")
 _HEADING: Final = re.compile(r"#+ +(.*)")
 _SOURCE: Final = re.compile(r" — source: (.*)$")
 _OBSERVED: Final = re.compile(r"\[observed ([^\]]*)\]")
@@ -67,25 +65,6 @@ class Requirement:
         return self.id.rpartition("-")[0]
 
 
-@final
-@dataclass(frozen=True, slots=True)
-class Property:
-    """An invariant that must hold in every run, with how it is checked and the rules that depend on it."""
-
-    id: str
-    checked_by: str
-    text: str
-    requirements: tuple[str, ...]
-
-
-def find(start: Path) -> Path:
-    """Return ``docs/spec`` of the repository that contains ``start``, or raise ``CatalogueError``."""
-    for folder in [start, *start.parents]:
-        if (folder / "docs" / "spec").is_dir():
-            return folder / "docs" / "spec"
-    raise CatalogueError(f"no docs/spec above {start}")
-
-
 def load_rules(folder: Path) -> dict[str, Requirement]:
     """Return the rules in all files of ``folder``, keyed by ID and ordered by file name and line.
 
@@ -116,23 +95,6 @@ def parse_rules(text: str, file: str) -> list[Requirement]:
         elif row := _ROW.fullmatch(line):
             rules.append(_rule_from_error_table_row(row[1], row[2], file, section, general_source))
     return rules
-
-
-def load_properties(folder: Path) -> dict[str, Property]:
-    """Return the properties in ``folder/properties.md`` by ID, or an empty dict if the file is missing.
-
-    Raises ``CatalogueError`` if an ID is defined twice.
-    """
-    path = folder / "properties.md"
-    properties: dict[str, Property] = {}
-    for line in path.read_text(encoding="utf-8").splitlines() if path.is_file() else []:
-        row = _PROPERTY.fullmatch(line)
-        if row is None:
-            continue
-        if row[1] in properties:
-            raise CatalogueError(f"{row[1]} is defined twice in {path.name}")
-        properties[row[1]] = Property(row[1], row[2], row[3], tuple(ID.findall(row[4])))
-    return properties
 
 
 def _rule_from_list_item(identity: str, body: str, file: str, section: str) -> Requirement:

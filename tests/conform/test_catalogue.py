@@ -87,13 +87,6 @@ def test_every_rule_of_the_catalogue_is_read(file: str) -> None:
     assert len(catalogue.parse_rules(text, file)) == len(looking_so)
 
 
-def test_catalogue_is_found_from_a_subdirectory(tmp_path: Path) -> None:
-    """The catalogue is found from anywhere in the repository. Outside it, the error says that there is none."""
-    assert catalogue.find(Path(__file__)) == SPEC
-    with pytest.raises(CatalogueError, match="no docs/spec above"):
-        catalogue.find(tmp_path)
-
-
 def test_the_catalogue_is_found_in_a_clone_without_symbolic_links(repository: Path) -> None:
     """If Git checked out the link as a text file, the catalogue is read from docs/spec."""
     package = repository / "refjs/conform"
@@ -117,13 +110,13 @@ def test_empty_catalogue_or_duplicate_rule_id_is_refused(tmp_path: Path) -> None
 
 def test_property_row_is_parsed_and_duplicate_id_is_refused(repository: Path) -> None:
     """A property has a unique ID, the time at which it is checked, its text and the related requirements."""
-    known = catalogue.load_properties(repository / "docs/spec")
+    known = matrix.load_properties(repository / "docs/spec")
     assert list(known) == ["P6", "P7"]
     assert (known["P7"].checked_by, known["P7"].text) == ("end", "One wins.")
     assert known["P7"].requirements == ("STR-DUP-002", "STR-FST-001")
     (repository / "docs/spec/properties.md").write_text(PROPERTIES_TEXT.replace("P7", "P6"))
     with pytest.raises(CatalogueError, match="P6 is defined twice"):
-        catalogue.load_properties(repository / "docs/spec")
+        matrix.load_properties(repository / "docs/spec")
 
 
 def test_property_citing_unknown_rule_is_refused(repository: Path) -> None:

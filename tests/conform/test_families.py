@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
@@ -30,7 +29,7 @@ def test_cases_are_deterministic_and_uniquely_named() -> None:
 
 def test_every_case_cites_existing_rules() -> None:
     """Each case cites at least one rule, and every cited rule is in the catalogue."""
-    rules = catalogue.load_rules(catalogue.find(Path(__file__)))
+    rules = catalogue.load_rules(catalogue.INSTALLED)
     assert [case.name for case in cases() if not case.rules or not rules.keys() >= set(case.rules)] == []
 
 

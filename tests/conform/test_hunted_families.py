@@ -27,7 +27,7 @@ SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
 
 def test_cases_are_deterministic_and_well_formed() -> None:
     """The cases are the same each time, have unique names, cite existing rules and can run beside each other."""
-    found, rules = list(hunted.cases()), catalogue.load_rules(catalogue.find(Path(__file__)))
+    found, rules = list(hunted.cases()), catalogue.load_rules(catalogue.INSTALLED)
     assert found == list(hunted.cases())
     assert [name for name, count in Counter(case.name for case in found).items() if count > 1] == []
     assert [

@@ -38,7 +38,7 @@ def test_a_shipped_vector_fits_the_schema(path: Path) -> None:
 
 def test_ids_are_unique_and_name_rules_of_the_catalogue() -> None:
     """No two vectors share an ID, and every requirement that they cite is in the catalogue."""
-    rules = catalogue.load_rules(catalogue.find(Path(__file__).parent))
+    rules = catalogue.load_rules(catalogue.INSTALLED)
     named = {rule for entry in corpus.load_vectors() for rule in entry.vector.requirements}
     assert sorted(named - set(rules)) == []
 
