@@ -34,8 +34,8 @@ from sim.whatif.failures import FAILURES, build_failure_plan
 from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_impact
 from sim.whatif.report import COMPARED_RELEASE
 from sim.whatif.settings import Consumer, Load, Settings
-from sim.whatif.text import format_prediction_cells
-from sim.whatif.trials import Case, figure_or_infinity, run_trial, summarise_impacts
+from sim.whatif.text import format_median_and_worst
+from sim.whatif.trials import Case, Prediction, figure_or_infinity, run_trial, summarise_impacts
 
 DATA: Final = Path(__file__).with_suffix(".json")
 PAGE: Final = Path(__file__).parents[1] / "docs" / "evidence" / "README.md"
@@ -202,6 +202,15 @@ def load() -> Measurements:
 
 def _store(measured: Measurements) -> None:
     DATA.write_bytes(msgspec.json.encode(measured).replace(b'{"configuration"', b'\n{"configuration"') + b"\n")
+
+
+def format_prediction_cells(prediction: Prediction) -> tuple[str, str, str]:
+    """Return the lost messages, the publisher stall and the duplicates, each as ``median / worst``."""
+    return (
+        format_median_and_worst(prediction, "lost"),
+        format_median_and_worst(prediction, "stall_seconds"),
+        format_median_and_worst(prediction, "duplicates"),
+    )
 
 
 def main(words: Sequence[str] | None = None) -> None:

@@ -7,8 +7,11 @@ those of nats-server (docs/test-an-implementation/vectors.md).
 
 from __future__ import annotations
 
+import json
 import sys
 from argparse import ArgumentParser
+from collections.abc import Iterable
+from zipfile import ZIP_LZMA, ZipFile, ZipInfo
 
 from refjs.conform.families.recorded import (
     FILE,
@@ -21,7 +24,7 @@ from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace, has_restarts
 from sim.traces.adaptation import NamedTrace, list_recorded_traces
-from sim.traces.recorded_responses import load_trace_responses, write_archive
+from sim.traces.recorded_responses import ARCHIVE, archive_file_for_trace, load_trace_responses
 
 
 def answers_to(trace: Trace) -> str:
@@ -31,6 +34,18 @@ def answers_to(trace: Trace) -> str:
 
 def _played(trace: Trace) -> Observations:
     return strip_cluster_details(normalized_refjs_replies(trace), restarts=has_restarts(trace))
+
+
+def write_archive(named_traces: Iterable[tuple[NamedTrace, Observations]]) -> None:
+    """Replace the archive. The same responses always give the same bytes."""
+    files: dict[str, list[str]] = {}
+    for named, responses in named_traces:
+        files.setdefault(archive_file_for_trace(named.name), []).append(
+            f"{trace_digest_key(named.trace)} {json.dumps(responses)}\n"
+        )
+    with ZipFile(ARCHIVE, "w") as archive:
+        for name, lines in files.items():
+            archive.writestr(ZipInfo(name), "".join(lines), ZIP_LZMA)
 
 
 def main() -> int:

@@ -8,11 +8,11 @@ this archive can supply the expected response. The archive is read only after a 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
-from zipfile import ZIP_LZMA, ZipFile, ZipInfo
+from zipfile import ZipFile
 
 from refjs.conform.families.recorded import load_recorded_digests, response_digest, trace_digest_key
 from refjs.conform.traces.compare import Observations
@@ -26,27 +26,14 @@ _RANDOM_PER_FILE: Final = 200
 def load_trace_responses(named: NamedTrace) -> Observations | None:
     """Return a trace's recorded responses, or None if the archive has none that match the recorded digest."""
     key = trace_digest_key(named.trace)
-    line = _read_responses(_archive_file_for_trace(named.name)).get(key)
+    line = _read_responses(archive_file_for_trace(named.name)).get(key)
     responses: Observations | None = None if line is None else json.loads(line)
     return (
         responses if responses is not None and response_digest(responses) == load_recorded_digests().get(key) else None
     )
 
 
-def write_archive(named_traces: Iterable[tuple[NamedTrace, Observations]]) -> None:
-    """Replace the archive. The same responses always give the same bytes."""
-    files: dict[str, list[str]] = {}
-    for named, responses in named_traces:
-        files.setdefault(_archive_file_for_trace(named.name), []).append(
-            f"{trace_digest_key(named.trace)} {json.dumps(responses)}\n"
-        )
-    with ZipFile(ARCHIVE, "w") as archive:
-        for name, lines in files.items():
-            archive.writestr(ZipInfo(name), "".join(lines), ZIP_LZMA)
-    _read_responses.cache_clear()
-
-
-def _archive_file_for_trace(name: str) -> str:
+def archive_file_for_trace(name: str) -> str:
     """Return the file that holds a trace's responses. Similar traces share a file, so that they compress well."""
     first, second, *rest = name.split("/")
     return f"random-{second}-{int(rest[0]) // _RANDOM_PER_FILE}" if first == "recorded" else f"{first}-{second}"

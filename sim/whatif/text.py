@@ -130,23 +130,14 @@ def _build_impact_table(report: Report) -> Table:
     for title in _COLUMNS.values():
         table.add_column(title, justify="right")
     for answer in report.failures:
-        lost, *others = (_format_median_and_worst(answer.nats_server, figure) for figure in _COLUMNS)
+        lost, *others = (format_median_and_worst(answer.nats_server, figure) for figure in _COLUMNS)
         style = "" if answer.nats_server.lost.worst == 0 else "red"
         label = f"{answer.failure} *" if answer.compared else answer.failure
         table.add_row(label, Text(lost, style=style), *others)
     return table
 
 
-def format_prediction_cells(prediction: Prediction) -> tuple[str, str, str]:
-    """Return the lost messages, the publisher stall and the duplicates, each as ``median / worst``."""
-    return (
-        _format_median_and_worst(prediction, "lost"),
-        _format_median_and_worst(prediction, "stall_seconds"),
-        _format_median_and_worst(prediction, "duplicates"),
-    )
-
-
-def _format_median_and_worst(prediction: Prediction, figure: Figure, unit: str = "") -> str:
+def format_median_and_worst(prediction: Prediction, figure: Figure, unit: str = "") -> str:
     spread = prediction.get_median_and_worst(figure)
     return f"{format_metric_value(figure, spread.median, '')} / {format_metric_value(figure, spread.worst, unit)}"
 
@@ -163,7 +154,7 @@ def _describe_impact_details(answer: Answer, average_rate: float | None) -> Iter
     for change in answer.changes:
         gains, costs = (
             ", ".join(
-                f"{LABELS[figure]} {_format_median_and_worst(change.nats_server, figure, ' s')}" for figure in figures
+                f"{LABELS[figure]} {format_median_and_worst(change.nats_server, figure, ' s')}" for figure in figures
             )
             for figures in (change.improves, change.worsens)
         )

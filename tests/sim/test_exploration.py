@@ -20,7 +20,7 @@ from sim.faults import Fate, PowerFailure
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import AddConsumer, AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
-from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
+from sim.plans.seed_corpus import read_seed_corpus
 from sim.scenarios.plan_generator import generate_complete_plan, is_feasible_and_survivable
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
@@ -31,6 +31,7 @@ from sim.search.exploration.search import fuzzable_scenarios, generate_plans, ru
 from sim.traces.adaptation import list_recorded_traces
 from sim.world.setup import Setup
 from tools.corpus.sites import minimize_corpus
+from tools.corpus.writer import write_seed_corpus
 
 SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in fuzzable_scenarios()]
 PIECE: Final = 20

@@ -13,7 +13,7 @@ from refjs.core.types.rng import Rng
 from refjs.support.bad_input import BadInputError
 from refjs.support.core_build import COMPILED
 from refjs.support.terminal import Progress, escape_control_chars
-from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
+from sim.plans.seed_corpus import read_seed_corpus
 from sim.search.exploration.corpus import Corpus
 from sim.search.exploration.mutators import SHARES
 from sim.search.exploration.search import explore, generate_plans
@@ -24,6 +24,7 @@ from tools.corpus.sites import (
     one_mutant_per_site,
     run_with_rare_site_coverage,
 )
+from tools.corpus.writer import write_seed_corpus
 
 
 def main() -> int:
