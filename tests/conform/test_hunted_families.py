@@ -11,7 +11,7 @@ import pytest
 
 from refjs.conform import OwnedServer, catalogue
 from refjs.conform.families import hunted
-from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement, select_generated_cases
+from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.trace_command import describe_deviation
@@ -19,6 +19,7 @@ from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.core.types.profile import DEFAULT
+from tests.support.generated_cases import select_generated_cases
 from tests.support.restart_masks import mask_restart_bugs
 
 SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))

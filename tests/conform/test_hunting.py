@@ -11,13 +11,7 @@ from refjs.conform import corpus
 from refjs.conform.families.needs import is_trace_applicable, required_api_level
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
-from refjs.conform.hunting.cases import (
-    STANDALONE,
-    Need,
-    RandomCases,
-    restart_or_timing_requirement,
-    select_generated_cases,
-)
+from refjs.conform.hunting.cases import STANDALONE, Need, RandomCases, restart_or_timing_requirement
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.triage import Triage
@@ -28,6 +22,7 @@ from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, Profile, profile
+from tests.support.generated_cases import select_generated_cases
 from tests.support.stream_scenario import Scenario
 
 

@@ -22,13 +22,7 @@ from typing import Final
 
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.cases import (
-    STANDALONE,
-    Need,
-    RandomCases,
-    restart_or_timing_requirement,
-    select_generated_cases,
-)
+from refjs.conform.hunting.cases import STANDALONE, Need, RandomCases, restart_or_timing_requirement
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.language.matching import Json
 from refjs.conform.reports.summary import describe_failure
@@ -40,6 +34,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT
 from refjs.support.bad_input import BadInputError
 from tests.hunting.broken_rules import FILE
+from tests.support.generated_cases import select_generated_cases
 from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from tools.mutants.runner import TIMEOUT, Result, Target
 

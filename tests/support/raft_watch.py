@@ -58,7 +58,10 @@ class Watch:
             if (
                 self.committed_in[index] < raft.term
                 and index > memory_log.base_index
-                and not memory_log.contains_entry(entry)
+                and not (
+                    memory_log.base_index < entry.index <= memory_log.last_index
+                    and memory_log.entry(entry.index) == entry
+                )
             ):
                 raise BrokenPropertyError(f"{name} leads term {raft.term} without the committed entry {index}")
 

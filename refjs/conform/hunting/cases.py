@@ -85,18 +85,14 @@ def restart_or_timing_requirement(trace: Trace) -> Need:
     return Need.TIME if has_pause(trace) or has_message_or_id_expiry(trace) else Need.NOTHING
 
 
-def select_generated_cases(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Case]:
-    """Yield the generated test cases that require ``need`` and apply to the given release, shuffled by ``seed``.
+def build_generated_cases(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Sequence[Case]]:
+    """Select the generated test cases that require ``need`` and apply to the given release, shuffled by ``seed``.
+
+    The work takes seconds, so it is done in small steps. Only the last step yields any case.
 
     Cases for different rules alternate, so that even a short search covers every rule. The cases with unusual inputs
     alternate with the far more numerous ordinary ones, because they resemble no vector.
     """
-    for chosen in build_generated_cases(need, profile, seed, part):
-        yield from chosen
-
-
-def build_generated_cases(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Sequence[Case]]:
-    """Do the seconds of work of ``select_generated_cases`` in small steps. Only the last step yields any case."""
     from refjs.conform.families import FAMILIES, hunted  # noqa: PLC0415 - the first random trace need not wait for it
 
     ordinary = () if part is Part.SETUPS else (*FAMILIES, hunted.audits.cases)

@@ -10,7 +10,7 @@ import msgspec
 
 from refjs.conform.connections.inprocess import EPOCH, BrokerLink
 from refjs.conform.connections.link import TargetError
-from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
+from refjs.conform.traces.compare import Mismatch, Observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.replication import remove_replicas
@@ -27,13 +27,7 @@ from refjs.search.confirmation import Counts
 TOLERANCE: Final = 120
 """The maximum allowed difference, in ms, between the times of the same event on two servers."""
 
-LATENESS: Final = 60
-"""The delay in ms that is applied to steps when checking that a trace's replies do not depend on exact timing."""
 
-_EARLINESS: Final = 40
-"""The assumed maximum lateness of a server's timers, in ms. A late timer is simulated by sending the steps early."""
-
-_SHIFTS: Final = 4
 _PACE: Final = 15
 """When step times are shifted at random, consecutive steps stay at least this many ms apart, unless their original gap
 was smaller.
@@ -116,13 +110,6 @@ class LocalServer:
         """Replace the broker with one that opens the same disk."""
         self._setup = step.setup or self._setup
         self.link.restart(self._start_broker, step.takes * MILLISECOND)
-
-
-def steady(trace: Trace) -> bool:
-    """Return whether refjs sends the same replies if the trace's steps are slightly early or late."""
-    punctual = normalized_refjs_replies(trace)
-    others = (normalized_refjs_replies(with_jitter(trace, number, _EARLINESS, LATENESS)) for number in range(_SHIFTS))
-    return all(compare_observations(punctual, each, TOLERANCE) is None for each in others)
 
 
 def with_jitter(trace: Trace, number: int, early: int, late: int) -> Trace:

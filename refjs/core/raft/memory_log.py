@@ -50,10 +50,6 @@ class MemoryLog:
         assert self.base_index < index
         return self._entries[index - self.base_index - 1]
 
-    def contains_entry(self, entry: Entry) -> bool:
-        """Return whether the log contains an entry equal to ``entry``."""
-        return self.base_index < entry.index <= self.last_index and self.entry(entry.index) == entry
-
     def append(self, entry: Entry) -> None:
         """Append ``entry``, whose index must directly follow the last index."""
         assert entry.index == self.last_index + 1

@@ -25,7 +25,6 @@ FRAME_MAX: Final = 1 << 30
 _HEAD: Final = 4
 _END: Final = b"\r\n"
 _PING: Final = 0x70
-_PONG: Final = 0x71
 _HELLO_UPDATE: Final = 0x72
 
 
