@@ -39,6 +39,7 @@ from sim.checkers.metadata import (
     check_deletions_persist,
     check_placement,
 )
+from sim.checkers.monitoring import check_monitoring_pages
 from sim.checkers.publish_acks import check_deduplication, check_linearizability, check_unique_sequences
 from sim.checkers.publish_order import check_batch_atomicity, check_expected_last_seq, check_per_connection_order
 from sim.checkers.raft_logs import (
@@ -129,6 +130,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "L4": check_stable_leadership,
     "L5": check_servers_caught_up,
     "L6": check_majority_available,
+    "L7": check_monitoring_pages,
 }
 """Maps each property ID to its checker, in the order in which reports list the properties."""
 

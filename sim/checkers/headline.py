@@ -76,6 +76,7 @@ HARMS: Final[Mapping[str, str]] = {
     "L1": "a Raft group stayed without a leader after the faults ended",
     "L3": "a publish or pull got no response after the faults ended",
     "L6": "a healthy majority of the servers did not serve clients",
+    "L7": "a monitoring page did not show the state of its server",
     "L5": "a wiped or lost server was not restored or replaced",
     "L2": "a replica never caught up",
     "L4": "elections went on after the faults ended",

@@ -77,6 +77,7 @@ WITHOUT_EVIDENCE: Final[Mapping[str, str]] = {
     "L4": _NO_LEADER,
     "L5": "no server lost its disk, and no server joined or left early enough for the cluster to recover",
     "L6": "no fault left a connected majority in a Raft group whose membership never changed",
+    "L7": "no server was asked for its monitoring pages",
 }
 """For each property, the reason to display if the history contained no evidence for that property."""
 _BROKE_OFF: Final = "the run was aborted"

@@ -14,6 +14,7 @@ from sim.clients.application import Application
 from sim.clients.session import Caller
 from sim.clients.workload import Workload
 from sim.deployments import final_state
+from sim.deployments.monitor import Monitor
 from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark
@@ -124,6 +125,7 @@ class Served(ABC):
         self.history = history
         self._world = world
         self._network = network
+        self._monitor = Monitor(history)
         self._app = Application(world, self, history, setup.server_names, self)
         self._workload = Workload(self._app, actions)
         self._backends = {name: [name] for name in setup.server_names}
@@ -236,6 +238,11 @@ class Served(ABC):
                 self.history.add(Copies(self.history.now, added.stream, origin, bool(added.mirror)))
 
     def _record_stream_counters(self) -> None:
-        """Record the stream counters of every running server, and schedule the next recording."""
-        final_state.record_replica_counters(self.history, self._running_brokers())
+        """Record the stream counters of every server, ask for the monitoring pages, and schedule the next round."""
+        brokers = self._running_brokers()
+        counters = final_state.record_replica_counters(self.history, brokers)
+        for host in self.hosts:
+            if host.life is ProcessState.RUNNING:
+                own = [each for each in counters if each.server == host.name]
+                self._monitor.ask_server(host.name, brokers[host.name], host.clock.reading_at(self._world.now), own)
         self._world.after(_COUNT_EVERY_NS, self._record_stream_counters)

@@ -20,12 +20,15 @@ _MOMENT: Final = SECOND
 """An upper bound on the time that all replicas need to learn about a commit."""
 
 
-def record_replica_counters(history: History, brokers: Mapping[str, Broker]) -> None:
-    """Record the counters of every stream replica on every server."""
+def record_replica_counters(history: History, brokers: Mapping[str, Broker]) -> list[Sized]:
+    """Record and return the counters of every stream replica on every server."""
+    recorded: list[Sized] = []
     for server, stream, _, replica in _list_replicas(brokers):
         store = replica.stream.store
         counts = store.first_seq, store.last_seq, len(store), store.bytes, store.num_deleted
-        history.add(Sized(history.now, server, stream, *counts))
+        recorded.append(Sized(history.now, server, stream, *counts))
+        history.add(recorded[-1])
+    return recorded
 
 
 def record_final_state(history: History, brokers: Mapping[str, Broker], applied: Callable[[str, str], int]) -> None:

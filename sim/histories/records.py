@@ -696,6 +696,17 @@ class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
 
 
 @final
+class Monitored(msgspec.Struct, frozen=True, tag="monitored", omit_defaults=True):
+    """A server's ``/healthz`` has changed to ``error``, which is empty if it is healthy, or its ``/jsz`` was wrong."""
+
+    at: Nanos
+    server: str
+    error: str = ""
+    wrong_totals: tuple[tuple[str, int, int], ...] = ()
+    """The name of each wrong total, the sum over the server's streams, and the value on the page."""
+
+
+@final
 class EntriesJudged(msgspec.Struct, frozen=True, tag="judged"):
     """As the leader of streams, ``server`` applied ``entries`` log entries. The reference has judged ``judged``."""
 
@@ -763,6 +774,7 @@ Record: TypeAlias = (
     | Unlogged
     | Sized
     | Erased
+    | Monitored
     | EntriesJudged
     | LeaksChecked
     | StreamInfoSeen

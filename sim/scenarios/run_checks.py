@@ -27,7 +27,7 @@ LOSSES: Final = frozenset({"P1", "P2", "P3", "P6", "P12", "C3", "C4", "C6"})
 FOLLOWS: Final = LOSSES | {
     "P7", "P9", "P11", "P13", "P14", "P15", "P16", "P17", "C1", "C2", "C7", "C10", "C11", "C12", "C13",
     "W1", "W2", "W3", "R1", "R3", "R4", "R5", "R6", "R7", "R8", "R10", "R11", "R12", "M1", "M4", "M5", "M6", "M7", "M8",
-    "L1", "L2", "L3", "L4", "L5", "L6",
+    "L1", "L2", "L3", "L4", "L5", "L6", "L7",
 }  # fmt: skip
 """The properties that may also fail if faults beyond the durability guarantee have destroyed data.
 

@@ -32,6 +32,7 @@ from sim.histories.records import (
     Logged,
     Mark,
     Marked,
+    Monitored,
     Observed,
     Outcome,
     Placed,
@@ -508,6 +509,13 @@ CASES: Final = (
         ("n1 and n2 were healthy and connected", "had had none"),
         Kind.LIVENESS,
     ),
+    Case(
+        "L7",
+        [*LED_BY_N1, Monitored(SECOND, "n2", "no leader"), Monitored(9 * SECOND, "n2"), *quiet(5, 90 * SECOND)],
+        [*LED_BY_N1, Monitored(SECOND, "n2", "no leader"), *quiet(5, 90 * SECOND)],
+        ("/healthz of n2", "failed since 1.000 s: no leader"),
+        Kind.LIVENESS,
+    ),
 )
 
 
@@ -527,6 +535,12 @@ def test_acked_message_may_stay_for_a_later_consumer_that_starts_before_it(polic
     later = created("S/slow", terms=ConsumerTerms(deliver_policy=policy), operation=902)
     later = [replace(each, at=4) for each in later]
     assert verdict("W3", INTEREST, acked(1, 1, 2, 3), later, done(1, 5), holds("n1", (1, "v1"))).kind is kind
+
+
+def test_total_of_jsz_that_differs_from_the_streams_is_flagged() -> None:
+    """A wrong total counts even during a fault."""
+    (finding,) = verdict("L7", Monitored(1, "n1", "no leader", (("messages", 5, 4),))).findings
+    assert "/jsz of n1: expected 5 messages" in finding
 
 
 def test_field_differing_between_replicas_or_snapshots_is_flagged() -> None:

@@ -19,7 +19,7 @@ from tests.sim.histories import SECOND, history, unexplained, verdict
 SIM: Final = Path(sim.__file__).parent
 TAKES_TEXT_AS_IT_IS: Final = {
     "checkers/verdict.py": 1,  # ``violation`` itself
-    "leafnodes/deliveries.py": 1,  # violations that were built during the run, and stored in its history
+    "deployments/leafnodes/deliveries.py": 1,  # violations that were built during the run, and stored in its history
     "scenarios/run_checks.py": 2,  # the messages of a user's checker and of a user's application
 }
 
