@@ -381,7 +381,7 @@
 - name: a message is stored again
   story: 'Every twentieth message is applied twice (based on nats-server #8370).'
   module: refjs.core.replica.replica
-  function: Replica.apply
+  function: Replica.start_entry
   insert: |
     if isinstance(entry, Publish | Publishes) and self.stream.store.last_seq % 20 == 19:
         self._publish(entry if isinstance(entry, Publish) else entry.messages[0])
