@@ -13,8 +13,9 @@ from typing import Final
 import pytest
 
 from refjs.conform.clusters import actions
-from refjs.conform.clusters.actions import Action, ClusterTrace, Layout, Verb
-from refjs.conform.clusters.servers import Processes
+from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb
+from refjs.conform.clusters.operator import Operator
+from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import get_nested_field
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.reports import failures, scripts
@@ -24,8 +25,6 @@ from refjs.conform.traces.trace import TraceError
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.conform.cluster_comparison.comparison import Comparison, Difference
-from tests.conform.cluster_comparison.overview import ABSENTEE, LEADER
-from tests.support.cluster_operator import FullOperator, SteeredCores
 
 THREE: Final = Layout(servers={"n1": ("a",), "n2": ("a",), "n3": ("b",)})
 REFJS: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"
@@ -46,7 +45,7 @@ PUBLISH: Final = Action(do=Verb.PUBLISH, subject="S", count=3)
 REMOVE_LEADER: Final = request("STREAM.PEER.REMOVE.S", {"peer": actions.SERVER}, LEADER + "S")
 
 
-def first_difference(target: SteeredCores, *steps: Action) -> Difference | None:
+def first_difference(target: Cores, *steps: Action) -> Difference | None:
     return next(Comparison(target, DEFAULT, patience=35 * SECOND).play(steps), None)
 
 
@@ -55,27 +54,27 @@ def first_difference(target: SteeredCores, *steps: Action) -> Difference | None:
 def test_simulated_clusters_agree_on_a_stored_trace_despite_different_leaders(path: Path) -> None:
     """Two simulated clusters agree after the stored operator actions, and the trace survives conversion to JSON."""
     stored = actions.cluster_trace_from_json(json.loads(path.read_bytes()))
-    assert list(Comparison(SteeredCores(stored.layout, DEFAULT, seed=7), DEFAULT).play(stored.actions)) == []
+    assert list(Comparison(Cores(stored.layout, DEFAULT, seed=7), DEFAULT).play(stored.actions)) == []
     assert actions.cluster_trace_from_json(actions.cluster_trace_to_json(stored)) == stored
 
 
-def lose_disks(target: SteeredCores, monkeypatch: pytest.MonkeyPatch) -> None:
+def lose_disks(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
     start = target.start
     monkeypatch.setattr(target, "start", lambda name, **_: start(name, is_empty=True))
 
 
-def ignore_tags(target: SteeredCores, _: pytest.MonkeyPatch) -> None:
+def ignore_tags(target: Cores, _: pytest.MonkeyPatch) -> None:
     target.tags["n1"], target.tags["n3"] = target.tags["n3"], target.tags["n1"]
     for name in target.tags:
         target.reload(name)
 
 
-def always_healthy(target: SteeredCores, monkeypatch: pytest.MonkeyPatch) -> None:
+def always_healthy(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
     page = target.page
     monkeypatch.setattr(target, "page", lambda name, path: (200, page(name, path)[1]))
 
 
-def hide_lame_duck(target: SteeredCores, monkeypatch: pytest.MonkeyPatch) -> None:
+def hide_lame_duck(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(target, "enter_lame_duck", lambda _: None)
 
 
@@ -94,13 +93,10 @@ def hide_lame_duck(target: SteeredCores, monkeypatch: pytest.MonkeyPatch) -> Non
     ids=lambda each: getattr(each, "__name__", ""),
 )
 def test_a_faulty_cluster_is_reported(
-    fault: Callable[[SteeredCores, pytest.MonkeyPatch], None],
-    steps: list[Action],
-    words: str,
-    monkeypatch: pytest.MonkeyPatch,
+    fault: Callable[[Cores, pytest.MonkeyPatch], None], steps: list[Action], words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The report names the last step and the view, and its reproduction has the whole trace."""
-    target = SteeredCores(THREE, DEFAULT)
+    target = Cores(THREE, DEFAULT)
     fault(target, monkeypatch)
     difference = first_difference(target, *steps)
     assert difference is not None
@@ -118,12 +114,12 @@ def test_a_faulty_cluster_is_reported(
 def test_random_names_of_the_consumer_of_a_copy_are_no_difference(copies: dict[str, object]) -> None:
     """That consumer is durable on a work queue, so the lists of consumers show it."""
     steps = create(retention="workqueue"), request("STREAM.CREATE.T", {"name": "T", **copies})
-    assert first_difference(SteeredCores(THREE, DEFAULT, seed=7), *steps) is None
+    assert first_difference(Cores(THREE, DEFAULT, seed=7), *steps) is None
 
 
 def test_consumers_are_listed_without_a_meta_leader() -> None:
     """The stream's leader answers, so the list does not need the quorum of the metadata group."""
-    operator = FullOperator(SteeredCores(THREE, DEFAULT))
+    operator = Operator(Cores(THREE, DEFAULT))
     operator.receive_until(30 * SECOND)
     operator.perform_action(create(placement={"tags": ["b"]}), "")
     operator.stop_server("n1")
@@ -136,7 +132,7 @@ def test_consumers_are_listed_without_a_meta_leader() -> None:
 
 def test_a_leader_that_only_the_cluster_under_test_elects_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     """The views agree until the election, which needs the vote of a server that should have lost its disk."""
-    target = SteeredCores(Layout(servers={f"n{number}": () for number in range(1, 6)}), DEFAULT)
+    target = Cores(Layout(servers={f"n{number}": () for number in range(1, 6)}), DEFAULT)
     start = target.start
 
     def start_with_disk_and_elect_late(name: str, **_: bool) -> None:
@@ -156,7 +152,7 @@ def test_a_leader_that_only_the_cluster_under_test_elects_is_reported(monkeypatc
 
 def test_an_impossible_action_is_skipped() -> None:
     """A shrunk trace may start a server although none is down."""
-    assert first_difference(SteeredCores(THREE, DEFAULT), Action(do=Verb.START, server=ABSENTEE), REMOVE_LEADER) is None
+    assert first_difference(Cores(THREE, DEFAULT), Action(do=Verb.START, server=ABSENTEE), REMOVE_LEADER) is None
 
 
 def test_invalid_cluster_trace_gets_a_clear_error() -> None:

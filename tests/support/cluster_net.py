@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
-from refjs.conform.clusters.virtual import EPOCH, LATENCY, SYNC
+from refjs.conform.clusters.virtual import EPOCH, LATENCY, SYNC, VirtualCluster
 from refjs.core.account.config import SecurityConfig
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.cluster.groups.logs import META
@@ -39,7 +39,6 @@ from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from refjs.core.wire.parser import Parser
 from refjs.server.machine.crypto import LibraryCrypto
 from sim.deployments.small_sizes import get_turn_limits
-from tests.support.inspected_cluster import InspectedCluster
 
 __all__ = ["EPOCH", "LATENCY", "NO_RESPONDERS", "SYNC", "Client", "ClusterNet", "Loses", "cluster", "stocked_cluster"]
 
@@ -149,7 +148,7 @@ class Client:
         return None if answer is None or not answer.payload else json.loads(answer.payload)
 
 
-class ClusterNet(InspectedCluster):
+class ClusterNet(VirtualCluster):
     """Servers ``n1``, ``n2``, ...; ``loss_ppm``, ``twice_ppm`` and ``jitter`` may be changed at any time."""
 
     def __init__(  # noqa: PLR0913 - what a test may choose

@@ -8,14 +8,13 @@ from contextlib import ExitStack, closing
 from typing import Any, Final
 
 from refjs.conform.clusters.actions import Action, Layout, Verb, Via
-from refjs.conform.clusters.operator import API
+from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.servers import Cores, Processes, Servers
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.reference import ApiError, PubAck
 from refjs.reference.cluster import ClusterInfo
 from refjs.testing.peer import find_nats_server
-from tests.support.cluster_operator import FullOperator
 
 Tags = Mapping[str, Sequence[str]]
 """The tags of the servers n1, n2 and so on."""
@@ -48,7 +47,7 @@ class WireCluster:
     """Sends the request for each method of the reference's ``Cluster``, and waits until the servers have settled."""
 
     def __init__(self, servers: Servers) -> None:
-        self._operator = FullOperator(servers)
+        self._operator = Operator(servers)
         self._operator.receive_until(_RETURN_SECONDS * SECOND)
 
     def _ask(self, endpoint: str, body: object = None, via: Via = Via.OWNER) -> Any:  # noqa: ANN401 - JSON or an ApiError

@@ -22,9 +22,20 @@ from refjs.conform.traces.trace import TraceError
 
 OWNER: Final = "A"
 """The account that owns the streams."""
+IMPORTER: Final = "B"
+IMPORTED_API: Final = "owner.API."
+"""The prefix under which the account ``IMPORTER`` imports the owner's JetStream API."""
 SERVER: Final = "{server}"
 SERVER_ID: Final = "{server_id}"
 ACCOUNT: Final = "{account}"
+
+META_LEADER: Final = "the meta leader"
+META_FOLLOWER: Final = "a follower of the meta leader"
+LEADER: Final = "the leader of "
+FOLLOWER: Final = "a follower of "
+OUTSIDER: Final = "a server without "
+ABSENTEE: Final = "a server that is down"
+"""The roles of a server. Those that end in a space are followed by the name of a stream."""
 
 
 @unique

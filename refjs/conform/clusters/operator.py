@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import count
-from typing import Final
+from typing import Final, final
 
-from refjs.conform.clusters.actions import ACCOUNT, OWNER, SERVER, SERVER_ID, Action, Verb, Via
-from refjs.conform.clusters.servers import Servers
+from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, SERVER_ID, Action, Verb, Via
+from refjs.conform.clusters.servers import LEAF, Servers
 from refjs.conform.connections.link import TargetError
 from refjs.conform.connections.session import Session, Subscription
 from refjs.conform.language.limits import is_nested_too_deeply
 from refjs.conform.language.matching import Json
 from refjs.conform.owned.setups import SYSTEM
-from refjs.conform.traces.trace import TraceError
 from refjs.core.types.peer_id import peer_id
-from refjs.core.types.units import SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import MsgReceived, ProtocolError
 from refjs.support.frames import decode_utf8_lossless, encode_header_block, encode_utf8_lossless, parse_status
@@ -26,11 +25,14 @@ API: Final = "$JS.API."
 NO_RESPONDERS: Final = 503
 _REPLIES: Final = b"1"
 _ADVISORIES: Final = b"2"
+_ACCOUNTS: Final = {Via.SYSTEM: SYSTEM, Via.IMPORT: IMPORTER, Via.DISABLED: IMPORTER}
 _OPTIONS: Final = {"verbose": False, "protocol": 1, "headers": True, "no_responders": True}
-TIMEOUT: Final[Nanos] = 12 * SECOND
+_TIMEOUT: Final[Nanos] = 12 * SECOND
 """How long an action waits for its response. A new group may need a whole election timeout."""
+_POLL: Final[Nanos] = 200 * MILLISECOND
 
 
+@final
 class Operator:
     """Operates a cluster. A response is returned as JSON, a status as an error with a ``code``, and silence as None."""
 
@@ -42,6 +44,8 @@ class Operator:
         self._numbers = count(1)
         self._responses: dict[bytes, MsgReceived] = {}
         self._deliveries: list[MsgReceived] = []
+        self.advisories: set[str] = set()
+        """The subjects of the owner's advisories since the last action began."""
         self.advisory_log: list[str] = []
         """The subjects of all advisories that the first server has delivered."""
         for name in servers.tags:
@@ -50,28 +54,33 @@ class Operator:
     # -- actions --------------------------------------------------------------------------------------------------
 
     def perform_action(self, action: Action, server: str) -> Json:
-        """Perform a request, or an action on ``server``, and return what the client has received."""
+        """Perform an action whose role has been resolved to ``server``, and return what its client has received."""
         self.receive_until(0)
+        self.advisories.clear()
         match action.do:
-            case Verb.REQUEST:
-                return self._await_responses([self.begin_request(action, server)], TIMEOUT)[0]
+            case Verb.REQUEST | Verb.PUBLISH | Verb.FETCH | Verb.RESTORE:
+                return self._perform_client_action(action, server)
+            case Verb.LAME_DUCK:
+                return self._stop_with_lame_duck(server)
             case Verb.DRAIN:
                 self.servers.enter_lame_duck(server)
-            case Verb.STOP | Verb.KILL:
-                self.stop_server(server, kill=action.do is Verb.KILL)
-            case Verb.START | Verb.START_EMPTY | Verb.RESTART | Verb.ADD:
-                self._start_server(action, server)
+            case Verb.PAUSE:
+                self.servers.pause(server)
+            case Verb.RELOAD:
+                self.servers.tags[server] = action.tags
+                self.servers.reload(server)
             case _:
-                raise TraceError(f"A round has no action {action.do.value!r}.")
+                self._start_or_stop_server(action, server)
         return {}
 
-    def _start_server(self, action: Action, server: str) -> None:
+    def _start_or_stop_server(self, action: Action, server: str) -> None:
         if action.do is Verb.ADD:
             self.servers.tags[server] = action.tags
-        if action.do is Verb.RESTART:
-            self.stop_server(server)
-        self.servers.start(server, is_empty=action.do is Verb.START_EMPTY)
-        self._mark_up_and_watch_advisories(server)
+        if action.do in (Verb.STOP, Verb.KILL, Verb.RESTART):
+            self.stop_server(server, kill=action.do is Verb.KILL)
+        if action.do not in (Verb.STOP, Verb.KILL):
+            self.servers.start(server, is_empty=action.do is Verb.START_EMPTY)
+            self._mark_up_and_watch_advisories(server)
 
     def stop_server(self, server: str, *, kill: bool = False) -> None:
         """Close the connections to a server, and stop it."""
@@ -81,18 +90,33 @@ class Operator:
             self.servers.disconnect(conn)
         self.servers.stop(server, kill=kill)
 
-    def begin_request(self, action: Action, server: str = "") -> bytes:
-        """Send the request or the message of an action without waiting, and return the inbox for its response."""
-        conn, subject = self._route_request(action)
-        body = "" if action.json is None else json.dumps(action.json)
-        body = body.replace(SERVER, server).replace(SERVER_ID, peer_id(server))
-        return self._send_request(conn, subject, body.encode(), action.headers)
+    def _stop_with_lame_duck(self, server: str) -> Json:
+        self.servers.enter_lame_duck(server)
+        self.receive_until(_TIMEOUT, lambda: "ldm" in self.cluster_fields_of_info(server))
+        info = self.cluster_fields_of_info(server)
+        self.stop_server(server)
+        return info
 
-    def _route_request(self, action: Action) -> tuple[str, str]:
-        """Return the connection and the subject on which an action's request is sent."""
-        account = SYSTEM if action.via is Via.SYSTEM else OWNER
-        conn = self.ensure_connection(self.up[action.entry % len(self.up)], account)
-        return conn, action.subject.replace(ACCOUNT, self.servers.account_id(OWNER))
+    def _connect_client(self, action: Action) -> str:
+        entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
+        conn = self.ensure_connection(entry, _ACCOUNTS.get(action.via, OWNER))
+        if action.via in (Via.LEAF, Via.IMPORT):
+            self._wait_until_api_reachable(conn, action.via)
+        return conn
+
+    def _perform_client_action(self, action: Action, server: str) -> Json:
+        conn, subject = self._connect_client(action), self._apply_api_prefix(action.subject, action.via)
+        if action.do is Verb.FETCH:
+            return self._fetch_and_ack(conn, subject, action.count)
+        if action.do is Verb.PUBLISH:
+            return self._publish(conn, action)
+        if action.do is Verb.RESTORE:
+            return self._back_up_and_restore(conn, subject)
+        return self._await_responses([self._send_action_request(conn, action, server)], _TIMEOUT)[0]
+
+    def begin_request(self, action: Action) -> bytes:
+        """Send the request or the message of an action without waiting, and return the inbox for its response."""
+        return self._send_action_request(self._connect_client(action), action, "")
 
     def has_response(self, inbox: bytes) -> bool:
         """Return whether a response has arrived."""
@@ -109,9 +133,80 @@ class Operator:
                 return decode_utf8_lossless(self._deliveries.pop(at).reply)
         return ""
 
+    def _send_action_request(self, conn: str, action: Action, server: str) -> bytes:
+        body = "" if action.json is None else json.dumps(action.json)
+        body = body.replace(SERVER, server).replace(SERVER_ID, peer_id(server))
+        subject = self._apply_api_prefix(action.subject, action.via)
+        return self._send_request(conn, subject, body.encode(), _encode_headers(action.headers))
+
     def _await_responses(self, inboxes: Sequence[bytes], timeout: Nanos) -> list[Json]:
         self.receive_until(timeout, lambda: all(each in self._responses for each in inboxes))
         return [*map(self.pop_response, inboxes)]
+
+    def _apply_api_prefix(self, subject: str, via: Via) -> str:
+        domain = self.servers.layout.domain
+        prefix = IMPORTED_API if via is Via.IMPORT else API
+        if domain and via in (Via.DOMAIN, Via.LEAF):
+            prefix = f"$JS.{domain}.API."
+        return subject.replace(API, prefix).replace(ACCOUNT, self.servers.account_id(OWNER))
+
+    def _wait_until_api_reachable(self, conn: str, via: Via) -> None:
+        """Send STREAM.NAMES requests until the API can be reached.
+
+        A leaf node loses its route if its hub server stops. The response to the first request through an import can be
+        lost, because the other servers do not know the import's reply subscription yet.
+        """
+        end, probe = self.servers.now() + _TIMEOUT, [(self._apply_api_prefix(f"{API}STREAM.NAMES", via), b"")]
+        while (
+            self.request_all(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end
+        ):
+            self.receive_until(_POLL)
+
+    def _publish(self, conn: str, action: Action) -> Json:
+        """Publish messages, and return the response to the last one."""
+        for number in range(1, action.count + 1):
+            headers = dict(action.headers)
+            if "Nats-Batch-Id" in headers:
+                headers["Nats-Batch-Sequence"] = str(number)
+                headers |= {"Nats-Batch-Commit": "1"} if number == action.count else {}
+            inbox = self._send_request(conn, action.subject, b"message", _encode_headers(headers))
+            (response,) = self._await_responses([inbox], _TIMEOUT)
+            if response is None or number == action.count:
+                return response
+        return None
+
+    def _back_up_and_restore(self, conn: str, stream: str) -> Json:
+        """Back up a stream, delete it and restore it. Return the first response that is not a success, or the last."""
+        target = f"{_inbox_prefix(conn).decode()}.backup"
+        self._deliveries.clear()
+        body = json.dumps({"deliver_subject": target}).encode()
+        (backup,) = self.request_all(conn, [(f"{API}STREAM.SNAPSHOT.{stream}", body)], _TIMEOUT)
+        if not isinstance(backup, dict) or "error" in backup:
+            return backup
+        if not self.receive_until(_TIMEOUT, lambda: any(not each.payload for each in self._deliveries)):
+            return None
+        chunks = [each.payload for each in self._deliveries]
+        self.request_all(conn, [(f"{API}STREAM.DELETE.{stream}", b"")], _TIMEOUT)
+        self.receive_until(SECOND)
+        body = json.dumps({name: backup.get(name) for name in ("config", "state")}).encode()
+        (response,) = self.request_all(conn, [(f"{API}STREAM.RESTORE.{stream}", body)], _TIMEOUT)
+        subject = response.get("deliver_subject") if isinstance(response, dict) else None
+        self.receive_until(_POLL)  # The stream leader's subscription for the chunks must first reach this server.
+        for chunk in chunks if subject else ():
+            (response,) = self.request_all(conn, [(str(subject), chunk)], _TIMEOUT)
+        return response
+
+    def _fetch_and_ack(self, conn: str, subject: str, batch: int) -> Json:
+        """Pull messages and acknowledge them. Return their stream sequences, or the status if there are none."""
+        self._deliveries.clear()
+        inbox = self._send_request(conn, subject, json.dumps({"batch": batch, "expires": SECOND}).encode())
+        self.receive_until(3 * SECOND, lambda: inbox in self._responses or len(self._deliveries) >= batch)
+        replies = [decode_utf8_lossless(each.reply) for each in self._deliveries]
+        if not replies:
+            return self.pop_response(inbox)
+        confirmed = self.request_all(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
+        tokens = [each.split(".") for each in replies]
+        return {"delivered": [each[-4:-3] for each in tokens], "confirmed": [each is not None for each in confirmed]}
 
     # -- connections ----------------------------------------------------------------------------------------------
 
@@ -132,8 +227,8 @@ class Operator:
             by_sid={each: Subscription(conn, each) for each in (_REPLIES, _ADVISORIES)}
         )
         options = json.dumps(_OPTIONS | dict(self.servers.connect_credentials(account))).encode()
-        self.servers.send(conn, wire.connect(options) + wire.sub(inbox_prefix(conn) + b".*", _REPLIES) + wire.PING)
-        if not self.receive_until(TIMEOUT, lambda: session.pongs > 0 or session.closed) or session.closed:
+        self.servers.send(conn, wire.connect(options) + wire.sub(_inbox_prefix(conn) + b".*", _REPLIES) + wire.PING)
+        if not self.receive_until(_TIMEOUT, lambda: session.pongs > 0 or session.closed) or session.closed:
             raise TargetError(f"The server {server} did not accept a client of the account {account}.")
         return conn
 
@@ -141,13 +236,22 @@ class Operator:
         """Return the latest INFO message of a connection."""
         return _parse_json_or_text(self._sessions[conn].info)
 
+    def cluster_fields_of_info(self, server: str) -> dict[str, Json]:
+        """Return the parts of a server's latest INFO message that describe the cluster."""
+        info = self.read_info(f"{server} {OWNER}")
+        fields = info if isinstance(info, dict) else {}
+        urls = fields.get("connect_urls")
+        names = (
+            sorted(self.servers.server_name_for_address(str(each)) for each in urls) if isinstance(urls, list) else []
+        )
+        return {"connect_urls": names} | {name: fields[name] for name in ("cluster", "domain", "ldm") if name in fields}
+
     def request_all(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
         """Send requests together, and return the first response to each."""
         return self._await_responses([self._send_request(conn, *each) for each in requests], timeout)
 
-    def _send_request(self, conn: str, subject: str, body: bytes, headers: Mapping[str, str] | None = None) -> bytes:
-        block = encode_header_block({name: [value] for name, value in headers.items()}) if headers else b""
-        inbox = b"%b.%d" % (inbox_prefix(conn), next(self._numbers))
+    def _send_request(self, conn: str, subject: str, body: bytes, block: bytes = b"") -> bytes:
+        inbox = b"%b.%d" % (_inbox_prefix(conn), next(self._numbers))
         target = encode_utf8_lossless(subject)
         self.servers.send(conn, wire.hpub(target, block, body, inbox) if block else wire.pub(target, body, inbox))
         return inbox
@@ -180,23 +284,25 @@ class Operator:
             self.servers.send(conn, pongs)
         for sid, subscription in session.by_sid.items():
             while subscription.waiting:
-                receive = self._receive_advisory if sid == _ADVISORIES else self._receive_reply
-                receive(conn, subscription.waiting.popleft()[1])
+                message = subscription.waiting.popleft()[1]
+                if sid == _ADVISORIES:
+                    self.advisories.add(decode_utf8_lossless(message.subject))
+                    if conn.startswith(f"{self.up[0]} "):
+                        self.advisory_log.append(decode_utf8_lossless(message.subject))
+                elif message.subject.startswith(b"_INBOX.") and not message.subject.endswith(b".backup"):
+                    self._responses.setdefault(message.subject, message)
+                else:
+                    self._deliveries.append(message)
+                    if message.reply and message.subject.endswith(b".backup"):
+                        self.servers.send(conn, wire.pub(message.reply, b""))
 
-    def _receive_advisory(self, conn: str, message: MsgReceived) -> None:
-        if conn.startswith(f"{self.up[0]} "):
-            self.advisory_log.append(decode_utf8_lossless(message.subject))
 
-    def _receive_reply(self, _conn: str, message: MsgReceived) -> None:
-        if message.subject.startswith(b"_INBOX."):
-            self._responses.setdefault(message.subject, message)
-        else:
-            self._deliveries.append(message)
-
-
-def inbox_prefix(conn: str) -> bytes:
-    """Return the prefix of the subjects on which a connection receives its responses."""
+def _inbox_prefix(conn: str) -> bytes:
     return b"_INBOX." + conn.replace(" ", "_").encode()
+
+
+def _encode_headers(headers: dict[str, str]) -> bytes:
+    return encode_header_block({name: [value] for name, value in headers.items()}) if headers else b""
 
 
 def _parse_response(response: MsgReceived | None) -> Json:

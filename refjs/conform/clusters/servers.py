@@ -5,20 +5,22 @@ from __future__ import annotations
 import http.client
 import json
 import signal
+import threading
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
-from typing import ClassVar, Final, final
+from typing import Final, final
 
-from refjs.conform.clusters.actions import Layout
+from refjs.conform.clusters.actions import OWNER, Layout
 from refjs.conform.clusters.virtual import VirtualCluster
 from refjs.conform.connections.link import Arrival, SocketLink, parse_url
 from refjs.conform.language.matching import Json
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.owned.server import HOST
-from refjs.conform.owned.server_group import CLUSTER, ServerGroup
-from refjs.conform.traces.setup import Account, Setup, password_connect_fields, security_config_of
+from refjs.conform.owned.server_group import CLUSTER, PAUSE_SECONDS, ServerGroup
+from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_connect_fields, security_config_of
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.placement import Spread
@@ -31,6 +33,8 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.core.wire.parser import Parser
 
+LEAF: Final = "leaf"
+"""The name of the leaf node."""
 _PAGE_SECONDS: Final = 3
 
 
@@ -52,6 +56,14 @@ class Servers(ABC):
     @abstractmethod
     def enter_lame_duck(self, name: str) -> None:
         """Put a server into lame duck mode. Call ``stop`` afterwards."""
+
+    @abstractmethod
+    def pause(self, name: str) -> None:
+        """Suspend a server for longer than an election takes, and resume it."""
+
+    @abstractmethod
+    def reload(self, name: str) -> None:
+        """Make a server apply a change to its ``tags``."""
 
     @abstractmethod
     def page(self, name: str, path: str) -> tuple[int, Json]:
@@ -85,6 +97,10 @@ class Servers(ABC):
         """Return the name by which the servers know an account."""
         return account
 
+    def server_name_for_address(self, address: str) -> str:
+        """Return the name of the server with an address that INFO lists."""
+        return address
+
 
 def _add_system_account(setup: Setup) -> Setup:
     return Setup(accounts=(*setup.accounts, Account(name=setups.SYSTEM, limits=None)))
@@ -102,10 +118,9 @@ class _End:
         self._arrived.append(Arrival(self._conn, None))
 
 
+@final
 class Cores(Servers):
-    """A cluster of refjs cores in virtual time."""
-
-    cluster_class: ClassVar[type[VirtualCluster]] = VirtualCluster
+    """A cluster of refjs cores in virtual time. A leaf node is transparent, so its clients use the first server."""
 
     def __init__(self, layout: Layout, profile: Profile, seed: int = 1) -> None:
         super().__init__(layout)
@@ -114,7 +129,7 @@ class Cores(Servers):
         self._spread = Spread(layout.unique_tag)
         self._arrived: list[Arrival] = []
         self._conns: dict[str, tuple[str, ConnId, Parser]] = {}
-        self.cluster = self.cluster_class(self.tags, self._new_node)
+        self.cluster = VirtualCluster(self.tags, self._new_node)
         for name in self.tags:
             self.start(name)
 
@@ -127,6 +142,15 @@ class Cores(Servers):
         founders = [ServerId(each) for each in layout.servers]
         member = ClusterOptions(ServerId(name), founders, name not in founders, [*self.tags[name]], self._spread)
         return Node(options, member, disk=cluster.disks[name], now=cluster.now, seed=self._rng.next64())
+
+    def set_preferred_placements(self, placements: Mapping[str, Sequence[str]]) -> None:
+        """Place each stream on the given servers from now on, as far as the rules of placement leave a choice."""
+        self._spread.preferred = {stream: [*servers] for stream, servers in placements.items()}
+
+    def transfer_leadership(self, leaders: Mapping[str, str]) -> None:
+        """Transfer the leadership of each stream to the given server. The empty name stands for the meta group."""
+        for stream, leader in leaders.items():
+            self.cluster.transfer_leadership(f"{OWNER}/{stream}-" if stream else META, leader)
 
     def start(self, name: str, *, is_empty: bool = False) -> None:
         if is_empty or name not in self.cluster.disks:
@@ -150,12 +174,19 @@ class Cores(Servers):
         others = tuple(each for each in self.cluster.nodes if each != name)
         self.cluster.step(name, Announced(Announcement(connect_urls=others, lame_duck=True)))
 
+    def pause(self, name: str) -> None:
+        self.cluster.freeze(name, PAUSE_SECONDS * SECOND)
+
+    def reload(self, name: str) -> None:
+        self.cluster.nodes[name].cluster.tags = [*self.tags[name]]
+
     def page(self, name: str, path: str) -> tuple[int, Json]:
         answer = self.cluster.nodes[name].page(path.removeprefix("/"), {}, self.cluster.now)
         assert answer is not None, "the page must exist"
         return answer.status, json.loads(answer.text)
 
     def open(self, conn: str, server: str) -> None:
+        server = next(iter(self.cluster.nodes)) if server == LEAF else server
         self._conns[conn] = (
             server,
             self.cluster.open_client_connection(server, lambda _: _End(conn, self._arrived)),
@@ -196,7 +227,7 @@ class Processes(Servers):
 
     def start_all_servers(self) -> None:
         """Start all servers of the layout. Raise ``TargetError`` if one does not start."""
-        for name in self.tags:
+        for name in (*self.tags, LEAF) if self.layout.has_leaf else self.tags:
             self._launch_server(name)
         for server in self._servers.values():
             server.await_greeting()
@@ -209,7 +240,7 @@ class Processes(Servers):
     def _launch_server(self, name: str) -> None:
         if name not in self._servers:
             self._servers[name] = OwnedServer(self._command, name=name)
-        self._servers[name].launch(self._build_server_settings(name))
+        self._servers[name].launch(self._leaf_settings() if name == LEAF else self._build_server_settings(name))
 
     def _build_server_settings(self, name: str) -> dict[str, Json]:
         layout = self.layout
@@ -223,7 +254,13 @@ class Processes(Servers):
             "http": self._wiring.get_address(name, "http"),
             "lame_duck_grace_period": f"{layout.lame_duck_seconds}s",
             **({"server_tags": [*self.tags[name]]} if self.tags[name] else {}),
+            **({"leafnodes": {"listen": self._wiring.get_address(name, LEAF)}} if layout.has_leaf else {}),
         }
+
+    def _leaf_settings(self) -> dict[str, Json]:
+        urls = [f"nats://{OWNER}:{PASSWORD}@{self._wiring.get_address(each, LEAF)}" for each in self.layout.servers]
+        accounts = setups.settings_for_setup(Setup(accounts=(Account(name=OWNER, limits=None),)))
+        return {**accounts, "jetstream": False, "leafnodes": {"remotes": [{"urls": urls, "account": OWNER}]}}
 
     def start(self, name: str, *, is_empty: bool = False) -> None:
         if is_empty:
@@ -241,6 +278,12 @@ class Processes(Servers):
     def enter_lame_duck(self, name: str) -> None:
         self._lame_ducks.add(name)
         self._servers[name].send_signal(signal.SIGUSR2)
+
+    def pause(self, name: str) -> None:
+        self.group.pause(name, threading.Event())
+
+    def reload(self, name: str) -> None:
+        self._servers[name].reload(self._build_server_settings(name))
 
     def page(self, name: str, path: str) -> tuple[int, Json]:
         try:
@@ -273,3 +316,6 @@ class Processes(Servers):
 
     def account_id(self, account: str) -> str:
         return setups.account_name_or_public_key(self.layout.setup, account)
+
+    def server_name_for_address(self, address: str) -> str:
+        return next((name for name, each in self._servers.items() if each.url == f"nats://{address}"), address)

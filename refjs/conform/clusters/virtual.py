@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
 from typing import Final, Protocol, TypeAlias, assert_never
 
+from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
 from refjs.core.cluster.routes.messages import PeerMessage
@@ -51,6 +53,7 @@ class VirtualCluster:
         self.disks = {name: MemoryDisk() for name in names}
         self.clients: dict[tuple[str, ConnId], End] = {}
         self.lines: list[tuple[str, LogLine]] = []
+        self.steps = 0
         self._new_node = new_node
         self._agenda: list[tuple[Nanos, int, _Task]] = []
         self._number = 0
@@ -85,6 +88,12 @@ class VirtualCluster:
             self.step(other, PeerFound(ServerId(name)))
             self.step(name, PeerFound(ServerId(other)))
 
+    def freeze(self, name: str, duration: Nanos) -> None:
+        """Let time pass while a server does nothing. It loses the messages that arrive meanwhile."""
+        node = self.nodes.pop(name)
+        self.run(duration)
+        self.nodes[name] = node
+
     def wipe_disk(self, name: str) -> None:
         """Give an empty disk to a server that is down."""
         assert name not in self.nodes
@@ -100,6 +109,7 @@ class VirtualCluster:
 
     def step(self, name: str, event: NodeEvent) -> None:
         """Give an event to a server, and carry out the effects."""
+        self.steps += 1
         for effect in self.nodes[name].step(event, self.now):
             self._perform_effect(name, effect)
 
@@ -166,3 +176,28 @@ class VirtualCluster:
             else:
                 self.step(name, DeadlineReached())
         return True
+
+    # -- groups ---------------------------------------------------------------------------------------------------
+
+    def find_raft_groups(self, part: str) -> dict[str, Group]:
+        """Return each running server's Raft group whose name contains ``part``."""
+        return {name: group for name, node in self.nodes.items() for group in node.groups() if part in group.name}
+
+    def leader(self, part: str = META) -> str:
+        """Return the server that can propose entries in a group, or an empty string."""
+        leads = [(group.raft.term, name) for name, group in self.find_raft_groups(part).items() if group.raft.leads()]
+        return max(leads, default=(0, ""))[1]
+
+    def transfer_leadership(self, part: str, successor: str) -> None:
+        """Ask a group's leader, if there is one, to transfer leadership, and wait for two seconds."""
+        leader = self.leader(part)
+        if leader and leader != successor:
+            group = self.find_raft_groups(part)[leader]
+            group.raft.transfer(ServerId(successor), self.now)
+            group.schedule_processing()
+            self.run(2 * SECOND)
+
+    def check(self) -> None:
+        """Assert the invariants of every running server."""
+        for node in self.nodes.values():
+            node.check_invariants()

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout, Verb
-from refjs.conform.clusters.operator import API
-from refjs.conform.clusters.servers import Servers
+from refjs.conform.clusters.operator import API, Operator
+from refjs.conform.clusters.servers import Cores, Servers
 from refjs.conform.clusters.views import (
     UNAVAILABLE,
     Probe,
@@ -25,7 +25,6 @@ from refjs.core.types.profile import Profile
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from tests.conform.cluster_comparison.overview import Overview
 from tests.conform.cluster_comparison.viewer import Viewer, probes_for_cluster
-from tests.support.cluster_operator import FullOperator, SteeredCores
 
 PATIENCE: Final[Nanos] = 45 * SECOND
 """How long the cluster under test may take to show a view. It may need several elections, one after another."""
@@ -78,9 +77,9 @@ class _Reference:
     """The cores that provide the expected views."""
 
     def __init__(self, layout: Layout, profile: Profile) -> None:
-        self.cores = SteeredCores(layout, profile)
+        self.cores = Cores(layout, profile)
         self.cores.cluster.run(_SETTLE)
-        self.operator = FullOperator(self.cores)
+        self.operator = Operator(self.cores)
         self.overview = Overview(self.cores)
 
     def replay_turn(self, turn: _Turn) -> Json:
@@ -96,7 +95,7 @@ class _Reference:
         self.overview.refresh_from_leaders()
 
 
-def _perform_action(operator: FullOperator, action: Action, server: str) -> Json:
+def _perform_action(operator: Operator, action: Action, server: str) -> Json:
     reply = operator.perform_action(action, server)
     # A removed server may return after five minutes, and the two clusters have different clocks.
     if action.name == _REMOVE and get_nested_field(reply, "success") and server in operator.up:
@@ -110,7 +109,7 @@ class Comparison:
     """One trace in progress."""
 
     def __init__(self, target: Servers, profile: Profile, *, strict: bool = False, patience: Nanos = PATIENCE) -> None:
-        self._target = FullOperator(target)
+        self._target = Operator(target)
         self._profile = profile
         self._strict = strict
         self._patience = patience

@@ -3,19 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
+from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import OWNER, Action, Verb
+from refjs.conform.clusters.servers import Cores
 from refjs.core.cluster.groups.logs import META
-from tests.support.cluster_operator import SteeredCores
-
-META_LEADER: Final = "the meta leader"
-META_FOLLOWER: Final = "a follower of the meta leader"
-LEADER: Final = "the leader of "
-FOLLOWER: Final = "a follower of "
-OUTSIDER: Final = "a server without "
-ABSENTEE: Final = "a server that is down"
-"""The roles of a server. Those that end in a space are followed by the name of a stream."""
 
 
 class StreamFacts(NamedTuple):
@@ -33,7 +26,7 @@ class StreamFacts(NamedTuple):
 class Overview:
     """The servers and streams of a cluster. While a group has no leader, its last known state is kept."""
 
-    def __init__(self, cores: SteeredCores) -> None:
+    def __init__(self, cores: Cores) -> None:
         self._cores = cores
         self.layout = cores.layout
         self.members: list[str] = list(cores.tags)
@@ -108,12 +101,12 @@ class Overview:
     def servers_with_role(self, role: str) -> list[str]:
         """Return the servers that have a role. A role may also be the name of a server."""
         roles = {
-            META_LEADER: [self.meta_leader] if self.meta_leader else [],
-            META_FOLLOWER: [each for each in self.running_servers if each != self.meta_leader],
-            ABSENTEE: self.down,
+            actions.META_LEADER: [self.meta_leader] if self.meta_leader else [],
+            actions.META_FOLLOWER: [each for each in self.running_servers if each != self.meta_leader],
+            actions.ABSENTEE: self.down,
         }
         for name, facts in self.streams.items():
-            roles[LEADER + name] = [facts.leader] if facts.leader else []
-            roles[FOLLOWER + name] = [each for each in facts.peers if each != facts.leader]
-            roles[OUTSIDER + name] = [each for each in self.members if each not in facts.holders]
+            roles[actions.LEADER + name] = [facts.leader] if facts.leader else []
+            roles[actions.FOLLOWER + name] = [each for each in facts.peers if each != facts.leader]
+            roles[actions.OUTSIDER + name] = [each for each in self.members if each not in facts.holders]
         return roles.get(role, [role] if role in self.members else [])

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, final
 
 from refjs.conform.clusters.actions import Action
-from refjs.conform.clusters.operator import API
+from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.views import (
     ADVISORIES,
     HEALTHZ,
@@ -25,7 +25,6 @@ from refjs.conform.clusters.views import (
 from refjs.conform.language.matching import Json
 from refjs.core.types.units import Nanos
 from tests.conform.cluster_comparison.overview import Overview
-from tests.support.cluster_operator import FullOperator
 
 _VARYING: Final = frozenset(
     {
@@ -71,7 +70,7 @@ def probes_for_cluster(overview: Overview) -> Iterator[Probe]:
 class Viewer:
     """Takes views of one cluster after ``action``. ``roles`` renames the leaders of the groups that it concerns."""
 
-    def __init__(self, operator: FullOperator, action: Action, roles: Mapping[str, Mapping[str, str]]) -> None:
+    def __init__(self, operator: Operator, action: Action, roles: Mapping[str, Mapping[str, str]]) -> None:
         self._operator = operator
         self._action = action
         self._roles = roles

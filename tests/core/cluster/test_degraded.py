@@ -8,6 +8,8 @@ from typing import Any, Final
 import pytest
 
 from refjs.conform.clusters.actions import OWNER, Action, Layout, Verb, Via
+from refjs.conform.clusters.operator import Operator
+from refjs.conform.clusters.servers import Cores
 from refjs.conform.owned.setups import SYSTEM
 from refjs.conform.traces.setup import Account, Limits, Setup
 from refjs.core.cluster.routes.events import Retiring
@@ -16,7 +18,6 @@ from refjs.core.raft.config import RaftRules
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
-from tests.support.cluster_operator import FullOperator, SteeredCores
 
 GUARDED: Final = RaftRules(guard_empty_votes=True)
 R3: Final = {"name": "S", "num_replicas": 3}
@@ -142,8 +143,8 @@ class Operated:
         layout = Layout(servers={f"n{number + 1}": () for number in range(size)})
         if owner is not None:
             layout = Layout(servers=layout.servers, setup=Setup(accounts=(owner,)))
-        self.cores = SteeredCores(layout, DEFAULT)
-        self.operator = FullOperator(self.cores)
+        self.cores = Cores(layout, DEFAULT)
+        self.operator = Operator(self.cores)
         self.wait(10)
 
     def wait(self, seconds: int) -> None:

@@ -14,11 +14,11 @@ from typing import Any, Final, TypeAlias
 import pytest
 
 from refjs.conform.clusters.actions import ACCOUNT, OWNER, Action, Layout, Verb, Via
+from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Processes
 from refjs.conform.owned.setups import SYSTEM
 from refjs.conform.traces.setup import Account, Limits, Setup
 from refjs.core.types.units import MILLISECOND, SECOND
-from tests.support.cluster_operator import FullOperator
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +33,7 @@ class Cluster:
     def __init__(self, servers: Processes) -> None:
         self.servers = servers
         servers.start_all_servers()
-        self.operator = FullOperator(servers)
+        self.operator = Operator(servers)
         self.until(lambda: "total" in self.api("STREAM.NAMES", seconds=1))
 
     def api(self, endpoint: str, body: object = None, via: Via = Via.OWNER, seconds: int = 5) -> Any:  # noqa: ANN401 - JSON
