@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from fnmatch import translate
 from functools import cache
 from pathlib import Path
@@ -203,18 +203,16 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
 
     ``heard`` holds the responses from a run without restarts. A restart is safe if no pull request is waiting, no
     publish batch is open, no mirror would skip sequences, and no memory-only state has been created. A handover keeps
-    pull requests, pins and fast batches, but sends an extra heartbeat.
+    pull requests, pins and fast batches, but sends an extra heartbeat and checks the pin ID of each request again.
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
     written = [_HANDED_OVER.sub(b"", each) for each in written] if is_handover else written
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
     lost = (n for n, step in enumerate(trace.steps) if _IN_MEMORY.search(written[n]) or _is_affected_by_reconnect(step))
     last = min(next(lost, len(written) - 1), _find_deliver_group_change(trace))
-    waits = (
-        []
-        if is_handover and not any(b"idle_heartbeat" in each for each in written)
-        else [*_find_pull_wait_intervals(trace, heard)]
-    )
+    keeps_pulls = is_handover and not any(b"idle_heartbeat" in each for each in written)
+    pulls = [step for step in trace.steps if isinstance(step, Request) and step.subject.startswith(_PULL)]
+    waits = [_find_pull_wait_interval(each, heard, trace.end) for each in pulls if not keeps_pulls or _has_pin_id(each)]
     # A client that reconnects repeats a refused subscription, and gets the error again.
     refusals = [arrival_time_ms(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
     waits += [(at, trace.end) for at in refusals if at is not None and not is_handover]
@@ -255,15 +253,17 @@ def _is_affected_by_reconnect(step: Step) -> bool:
     return is_verbose or isinstance(step, Send) or (isinstance(step, Unsubscribe) and step.max > 0)
 
 
-def _find_pull_wait_intervals(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
-    """Yield the start and end time, in milliseconds, of each pull request's wait."""
-    for step in trace.steps:
-        if isinstance(step, Request) and step.subject.startswith(_PULL):
-            actual = [each for each in heard.get(step.lane, ()) if isinstance(each, dict)]
-            batch = _BATCH.search(step.text if step.json is None else msgspec.json.encode(step.json).decode())
-            is_full = sum("reply" in each for each in actual) >= max(int(batch[0]) if batch else 1, 1)
-            is_over = is_full or (bool(actual) and _OVER.match(str(actual[-1].get("headers"))) is not None)
-            yield step.at, int(str(actual[-1]["at"])[1:]) if is_over else trace.end
+def _has_pin_id(pull: Request) -> bool:
+    return isinstance(pull.json, dict) and bool(pull.json.get("id"))
+
+
+def _find_pull_wait_interval(pull: Request, heard: Observations, end: int) -> tuple[int, int]:
+    """Return the start and end time, in milliseconds, of a pull request's wait."""
+    actual = [each for each in heard.get(pull.lane, ()) if isinstance(each, dict)]
+    batch = _BATCH.search(pull.text if pull.json is None else msgspec.json.encode(pull.json).decode())
+    is_full = sum("reply" in each for each in actual) >= max(int(batch[0]) if batch else 1, 1)
+    is_over = is_full or (bool(actual) and _OVER.match(str(actual[-1].get("headers"))) is not None)
+    return pull.at, int(str(actual[-1]["at"])[1:]) if is_over else end
 
 
 def messages_received_by(end: int, heard: Observations, expected: Observations) -> Observations:

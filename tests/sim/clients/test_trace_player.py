@@ -174,6 +174,22 @@ def test_no_server_is_killed_while_a_pull_waits() -> None:
     assert pull + 1 not in positions
 
 
+@pytest.mark.parametrize(("pin", "is_safe"), [({}, True), ({"id": "nobody"}, False)])
+def test_no_leader_steps_down_while_a_pull_with_a_pin_id_waits(pin: dict[str, str], *, is_safe: bool) -> None:
+    """The new leader would check the ID again, and refuse the request if another client has been pinned since."""
+    config = {"durable_name": "C", "ack_policy": "all", "priority_groups": ["g"], "priority_policy": "pinned_client"}
+    requests = [
+        ("$JS.API.STREAM.CREATE.%S", {"name": "%S", "subjects": ["%.*"]}),
+        ("$JS.API.CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config}),
+        ("$JS.API.CONSUMER.MSG.NEXT.%S.C", {"group": "g", **pin}),
+        ("$JS.API.STREAM.INFO.%S", {}),
+    ]
+    steps = [Request(at=50 * n, lane=f"ask{n}", subject=to, json=body) for n, (to, body) in enumerate(requests)]
+    trace = Trace(steps=steps, end=400)
+
+    assert (3 in safe_restart_points(trace, normalized_refjs_replies(trace), is_handover=True)) is is_safe
+
+
 def test_no_server_is_killed_after_it_has_refused_a_subscription() -> None:
     """The client would subscribe again after the restart, and get the error a second time."""
     steps = [
