@@ -43,7 +43,7 @@ from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
-from refjs.conform.language.limits import MAX_JOBS, bounded_int_parser
+from refjs.conform.language.limits import MAX_JOBS
 from refjs.conform.language.vector import VectorError
 from refjs.conform.levels import Level, level_of_vector
 from refjs.conform.releases import resolve_to_patch_release
@@ -74,7 +74,7 @@ from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.internal_error import InternalError, catch_and_record_errors
 from refjs.support.terminal import Progress, escape_control_chars, make_console
-from refjs.support.vocabulary import STANDARD_OUTPUT, Options, write_json
+from refjs.support.vocabulary import STANDARD_OUTPUT, Options, make_count_parser, write_json
 
 _JOBS: Final = 24
 
@@ -255,7 +255,7 @@ def _add_selection_options(parser: argparse.ArgumentParser) -> Options:
     add("--requirement", action="append", default=[], metavar="ID", help="select vectors by rule (repeatable)")
     add("--file", action="append", type=Path, help="run this vector file instead of the built-in ones (repeatable)")
     jobs = f"run N vectors at a time (default: %(default)s, at most {MAX_JOBS:,})"
-    add("--jobs", type=bounded_int_parser(1, MAX_JOBS), default=_JOBS, metavar="N", help=jobs)
+    add("--jobs", type=make_count_parser(MAX_JOBS), default=_JOBS, metavar="N", help=jobs)
     return vectors
 
 

@@ -117,15 +117,15 @@ def write_json(path: Path, text: str) -> None:
         path.write_text(text, encoding="utf-8")
 
 
-def make_count_parser(most: int) -> Callable[[str], int]:
-    """Return an argument type that accepts the whole numbers from 1 to ``most``."""
+def make_count_parser(most: int, least: int = 1) -> Callable[[str], int]:
+    """Return an argument type that accepts the whole numbers from ``least`` to ``most``."""
 
     def parse(word: str) -> int:
         try:
-            if 1 <= int(word) <= most:
+            if least <= int(word) <= most:
                 return int(word)
         except ValueError:
             pass
-        raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {most:,}, not {word!r}")
+        raise argparse.ArgumentTypeError(f"expected a whole number from {least:,} to {most:,}, not {word!r}")
 
     return parse

@@ -18,7 +18,7 @@ from refjs.conform.flags import (
 )
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.language.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
+from refjs.conform.language.limits import MAX_HOURS, MAX_SEED
 from refjs.conform.language.vector import VectorError
 from refjs.conform.reports import baseline
 from refjs.conform.reports.judgement import redact_failure
@@ -35,6 +35,7 @@ from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.internal_error import InternalError
+from refjs.support.vocabulary import make_count_parser
 
 _ABOUT: Final = (
     "A hunt detects the server's levels, and then plays random traces, generated cases and vectors. It reports each"
@@ -70,7 +71,7 @@ def add_parser(subparsers: SubParsers) -> None:
     vocabulary.add_release_option(server, RELEASE_HELP)
     search = parser.add_argument_group("the search")
     vocabulary.add_budget_option(search, f"at most {MAX_HOURS}h (default: 10m)", default=600.0, most_hours=MAX_HOURS)
-    seed = bounded_int_parser(-MAX_SEED, MAX_SEED)
+    seed = make_count_parser(MAX_SEED, least=-MAX_SEED)
     vocabulary.add_seed_option(search, "the seed for random traces", default=1, parse=seed)
     search.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
     add_report_flags(parser)

@@ -22,7 +22,7 @@ from refjs.conform.hunting.campaign import Campaign, CampaignState, Source
 from refjs.conform.hunting.check import shrink_deviations
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.known_differences import find_known_difference
-from refjs.conform.language.limits import MAX_SEED, bounded_int_parser
+from refjs.conform.language.limits import MAX_SEED
 from refjs.conform.owned import OwnedServer
 from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.traces import trace
@@ -34,6 +34,7 @@ from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import escape_control_chars
+from refjs.support.vocabulary import make_count_parser
 
 _MAX_TRACES: Final = 1_000_000
 _SHRUNK: Final = 5
@@ -76,7 +77,7 @@ def add_parser(subparsers: SubParsers) -> None:
     vocabulary.add_server_option(server, "the server: nats://[user:password@]host:port")
     vocabulary.add_start_option(server, _START_HELP)
     traces = parser.add_argument_group("the traces", f"A run has at most {_MAX_TRACES:,} traces.")
-    add, count = traces.add_mutually_exclusive_group().add_argument, bounded_int_parser(0, _MAX_TRACES)
+    add, count = traces.add_mutually_exclusive_group().add_argument, make_count_parser(_MAX_TRACES, least=0)
     add("file", nargs="?", type=Path, metavar="FILE", help="replay a trace that an earlier run printed")
     add("--random", type=count, metavar="N", help="play N random traces, with or without consumers")
     what = "play N random traces of streams: configurations, publish headers, batches, schedules, mirrors and sources"
@@ -85,7 +86,7 @@ def add_parser(subparsers: SubParsers) -> None:
     add("--consumers", type=count, metavar="N", help=what)
     vocabulary.add_budget_option(traces, "without N, play traces as --random does; those that have begun finish")
     what = "the seed, of at most 64 bits; in one version of refjs, a seed always gives the same traces"
-    vocabulary.add_seed_option(traces, what, default=1, parse=bounded_int_parser(-MAX_SEED, MAX_SEED))
+    vocabulary.add_seed_option(traces, what, default=1, parse=make_count_parser(MAX_SEED, least=-MAX_SEED))
     what = "save progress in FILE; the same command then resumes the run, and retries the traces that differed"
     traces.add_argument("--state", type=Path, metavar="FILE", help=what)
     output = parser.add_argument_group("output")

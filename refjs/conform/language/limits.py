@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
-from collections.abc import Callable
 from typing import Final
 
 from refjs.core.types.units import HOUR
@@ -28,20 +26,6 @@ MAX_FILE_BYTES: Final = 64 << 20
 """The maximum size of a vector file or a baseline file."""
 MAX_NESTING: Final = 100
 """The maximum JSON nesting depth in a vector file or in a server's response."""
-
-
-def bounded_int_parser(lowest: int, highest: int) -> Callable[[str], int]:
-    """Return an argparse ``type`` that accepts the integers from ``lowest`` to ``highest``."""
-
-    def parse(text: str) -> int:
-        try:
-            if lowest <= (number := int(text)) <= highest:
-                return number
-        except ValueError:
-            pass
-        raise argparse.ArgumentTypeError(f"must be a whole number from {lowest:,} to {highest:,}")
-
-    return parse
 
 
 def is_nested_too_deeply(value: object) -> bool:
