@@ -63,3 +63,7 @@ def plan_differences(one: dict[str, object], other: dict[str, object]) -> list[s
 
 def _strip_seed_and_plan(record: Record | None) -> Record | None:
     return msgspec.structs.replace(record, seed=0, plan={}) if isinstance(record, Began) else record
+
+
+PROPERTY_IDS: Final = {"D1": first_divergence}
+"""``refjs sim replay`` shows with this function where a second run of a seed has diverged."""

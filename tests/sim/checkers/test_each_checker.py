@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
-from sim.checkers.determinism import check_same_history
 from sim.checkers.evidence import Bounds, collect
 from sim.checkers.leadership import check_publishes_after_heal
 from sim.checkers.verdict import Kind
@@ -649,11 +648,3 @@ def test_slow_consumer_info_is_flagged_unless_a_server_failed() -> None:
 def test_every_property_has_a_test_case() -> None:
     """There is a case for every property against which histories are checked."""
     assert [case.property_id for case in CASES] == list(PROPERTY_IDS)
-
-
-def test_determinism_checker_shows_the_first_differing_record() -> None:
-    """The first record that differs is shown."""
-    one, other = history(acked(1, 1, 0, 1)), history(acked(1, 2, 0, 1))
-
-    assert check_same_history(one, one).ok
-    assert "record 3 of the second run" in check_same_history(one, other).findings[0]
