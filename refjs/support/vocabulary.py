@@ -126,6 +126,6 @@ def make_count_parser(most: int, least: int = 1) -> Callable[[str], int]:
                 return int(word)
         except ValueError:
             pass
-        raise argparse.ArgumentTypeError(f"expected a whole number from {least:,} to {most:,}, not {word!r}")
+        raise argparse.ArgumentTypeError(f"must be a whole number from {least:,} to {most:,}, not {word!r}")
 
     return parse

@@ -150,4 +150,4 @@ def test_a_bad_number_of_seeds_is_refused(capsys: pytest.CaptureFixture[str]) ->
     """A seed count of zero and a seed that is not a number are usage errors."""
     assert main(["sim", "campaign", "raft_group", "--seeds", "0"]) == 2
     assert main(["sim", "run", "raft_group", "--seed", "many"]) == 2
-    assert "expected a whole number from 1 to 10,000,000, not '0'" in capsys.readouterr().err
+    assert "must be a whole number from 1 to 10,000,000, not '0'" in capsys.readouterr().err
