@@ -13,13 +13,13 @@ from typing import Final
 from refjs.core.types.rng import Rng
 from sim.plans.actions import Play
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import pick_one
+from sim.scenarios.drawn_sizes import with_drawn_sizes
 from sim.scenarios.fuzz import single_vector_plan
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.world.setup import Setup, Weather
 
 _TALKING: Final = "vectors"
-_PLAYING: Final = ("traces", "traces_small")
+_PLAYING: Final = "traces"
 _TOGETHER: Final = 40
 """The number of conformance traces in one plan.
 
@@ -34,12 +34,11 @@ The checkers ignore responses until the election deadline has passed, and shorte
 """
 
 
-def conformance_plans(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:
+def conformance_plans(rng: Rng, scenarios: Sequence[str] = (_TALKING, _PLAYING)) -> list[Plan]:
     """Return the plans of the full conformance pass that belong to ``scenarios``, in random order."""
-    playing = [name for name in _PLAYING if name in scenarios]
     plans = [
         *(plans_for_vectors() if _TALKING in scenarios else ()),
-        *(_build_trace_plans(rng, playing) if playing else ()),
+        *(_build_trace_plans(rng) if _PLAYING in scenarios else ()),
     ]
     return sorted(plans, key=lambda _plan: rng.next64())
 
@@ -51,12 +50,13 @@ def plans_for_vectors() -> list[Plan]:
     return [single_vector_plan(entry.vector.id, len(entry.vector.servers) or 1) for entry in vectors_expected_to_pass()]
 
 
-def _build_trace_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
+def _build_trace_plans(rng: Rng) -> list[Plan]:
     from sim.traces.adaptation import list_recorded_traces  # noqa: PLC0415 - generating all cases takes seconds
 
     named_traces, plans = iter(sorted(list_recorded_traces(), key=lambda _: rng.next64())), list[Plan]()
     while some := list(islice(named_traces, _TOGETHER)):
         playing = Play(FAULT_FREE_MS, "x1", tuple(named.name for named in some), replicas=1)
         end_ms = 3 * FAULT_FREE_MS + sum(named.trace.end + _BETWEEN_MS for named in some)
-        plans.append(Plan(1, end_ms, (), (playing,), _ALONE, pick_one(rng, scenarios), rng.below(1 << 32)))
+        plan = Plan(1, end_ms, (), (playing,), _ALONE, _PLAYING, rng.below(1 << 32))
+        plans.append(with_drawn_sizes(rng, plan))
     return plans

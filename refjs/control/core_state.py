@@ -145,6 +145,6 @@ def load_memory_streams(broker: Broker, saved: list[tuple[bytes, bytes]]) -> Non
         host = jetstream.local_replica_for_group(assignment.group)
         if host is not None:  # The stream's account exists on this server.
             host.stop_serving()
-            host.replica = Replica.restore(state, broker.engine.profile)
+            host.replica = Replica.restore(state, broker.engine.profile, None, broker.options.sizes)
             host.process_log_changes()
     broker.engine.router.discard_server_messages()  # The streams are not new, so their advisories are discarded.

@@ -25,8 +25,9 @@ from sim.checkers.verdict import Kind
 from sim.commands.verdict_table import judge_runs
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.mutators import SHARES
 from sim.search.exploration.reach import measure_reach
-from sim.search.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
+from sim.search.exploration.search import Execution, explore, generate_plans
 from sim.search.shrinking import plan_size
 from sim.wording import format_count
 
@@ -41,12 +42,12 @@ def run_exploration(args: Namespace) -> int:
         raise BadInputError("--upgrade-to and --config apply only to real servers; add --start")
     if args.control is not None:
         raise BadInputError("--control applies only to real servers; add --start")
-    scenarios: list[str] = args.scenario or fuzzable_scenarios()
+    scenarios: list[str] = args.scenario or list(SHARES)
     for name in scenarios:
-        if name not in fuzzable_scenarios():
-            raise BadInputError(
-                f"{name!r} cannot be explored with this core; these can: {', '.join(fuzzable_scenarios())}"
-            )
+        if name not in SHARES:
+            raise BadInputError(f"{name!r} cannot be explored; these can: {', '.join(SHARES)}")
+    if COMPILED:
+        print("the two judges of long operations do not run, because they need the uncompiled core", file=sys.stderr)
     with closing(Corpus(args.out)) as corpus, SearchRun(args.budget) as search:
         if corpus.entries:
             print(f"resuming from {format_count(len(corpus.entries), 'plan')} in {args.out}", file=sys.stderr)

@@ -71,7 +71,7 @@ from sim.deployments.long_work import list_long_work_cues
 from sim.deployments.profiles import SAFE, KnownBug, Profile, ServerProfiles
 from sim.deployments.raft_observer import RaftObserver, Seen
 from sim.deployments.read_batching import pop_merged_event
-from sim.deployments.small_sizes import get_turn_limits
+from sim.deployments.small_sizes import build_sizes, build_turn_limits
 from sim.faults.targets import Reply
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
@@ -150,7 +150,7 @@ class _Machine(Machine[NodeEvent]):
         profile = self._cluster.profiles[me]
         options = self.configuration.broker_options(me)
         options.cluster_name = "sim"
-        options.turn = get_turn_limits()
+        options.turn, options.sizes = self._cluster.turn, self._cluster.sizes
         self.joins = self.joins or (self._cluster.has_grown and not self._server.disk.list(""))
         quicker = self._cluster.quicker
         cluster = ClusterOptions(
@@ -525,6 +525,7 @@ class JetStreamCluster(Served):
         self.retained = setup.snapshot_entries // 2
         """The number of log entries that compaction keeps for slightly lagging followers, or 0 for the default."""
         self.snapshot_part = setup.snapshot_part
+        self.turn, self.sizes = build_turn_limits(setup.small_sizes), build_sizes(setup.small_sizes)
         self.names = [ServerId(name) for name in setup.server_names]
         """The names of the cluster's initial members."""
         self.has_grown = False

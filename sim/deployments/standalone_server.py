@@ -40,7 +40,7 @@ from sim.deployments.configuration import Configuration
 from sim.deployments.deployment import Port, Served
 from sim.deployments.long_work import list_long_work_cues
 from sim.deployments.profiles import SAFE, ServerProfiles
-from sim.deployments.small_sizes import get_turn_limits
+from sim.deployments.small_sizes import build_sizes, build_turn_limits
 from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError
@@ -50,7 +50,7 @@ from sim.world.network import MILLION, Network
 from sim.world.releases import Release
 from sim.world.server import Machine, Server
 from sim.world.settings import Settings, TraceSettings
-from sim.world.setup import Setup
+from sim.world.setup import Setup, SizeGroup
 from sim.world.world import NEVER, World
 
 _FIRST_AUDIT: Final = 16
@@ -77,6 +77,7 @@ class _Machine(Machine[Event]):
         self._sync_always = sync_always
         self.sync_interval: Nanos = 0
         """The interval of the server's periodic fsync, or 0 for the default."""
+        self.small_sizes: tuple[SizeGroup, ...] = ()
         self.port = Port(server)
         self.configuration = Configuration()
         self._store = Store(server.name, server.disk, self.configuration.keys)
@@ -91,7 +92,7 @@ class _Machine(Machine[Event]):
         self._replies = DurableReplies(self._auditor, self._store)
         options = self.configuration.broker_options(self._server.name)
         options.sync_always = self._sync_always and not self._server.disk.is_lax
-        options.turn = get_turn_limits()
+        options.turn, options.sizes = build_turn_limits(self.small_sizes), build_sizes(self.small_sizes)
         if self.sync_interval and not self.configuration.server.sync_interval_ms:
             options.sync_interval = self.sync_interval
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
@@ -213,6 +214,7 @@ class StandaloneServer(Served):
             sync_always = setup.sync_interval_ns == 0
         self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always)
         self._machine.sync_interval = setup.sync_interval_ns or 0
+        self._machine.small_sizes = setup.small_sizes
         self._server.install(self._machine)
         self._server.disk.adopt(self._profiles[name].disk_behaviour)
 

@@ -54,10 +54,10 @@ from sim.plans.actions import (
     client_names,
     describe_action,
 )
-from sim.plans.renamed_scenarios import find_current_scenario_name
+from sim.plans.renamed_scenarios import SMALL_SCENARIOS, find_current_scenario_name
 from sim.plans.trace_files import BadTraceError, embed_traces
 from sim.world.releases import Release
-from sim.world.setup import Setup, server_name
+from sim.world.setup import ALL_SIZES, Setup, SizeGroup, server_name
 from sim.world.topology import Shape
 
 _HEADER: Final = (
@@ -88,6 +88,7 @@ _SELDOM: Final = (
     "tags",
     "sync_interval",
     "exact_clocks",
+    "small_sizes",
 )
 """The setup fields that are written to a plan only if they are set."""
 
@@ -101,6 +102,7 @@ _CHOICES: Final = {
     "do": yaml_file.union_member_tags(Action),
     "profile": tuple(Release),
     "shape": tuple(Shape),
+    "small_sizes": ALL_SIZES,
     "fate": tuple(Fate),
     "files": tuple(FileClass),
     "cue": tuple(Cue),
@@ -224,8 +226,14 @@ def parse_plan(text: str) -> Plan:
 
 
 def with_current_scenario_name(saved: Plan) -> Plan:
-    """Return a plan that was read from a file, with today's name of its scenario."""
-    return msgspec.structs.replace(saved, scenario=find_current_scenario_name(saved.scenario))
+    """Return a plan that was read from a file, with today's name of its scenario and the sizes of the old name."""
+    plan = msgspec.structs.replace(saved, scenario=find_current_scenario_name(saved.scenario))
+    return with_small_sizes(plan, ALL_SIZES) if saved.scenario in SMALL_SCENARIOS else plan
+
+
+def with_small_sizes(plan: Plan, small: tuple[SizeGroup, ...]) -> Plan:
+    """Return a plan in which exactly the groups ``small`` have small sizes."""
+    return msgspec.structs.replace(plan, setup=msgspec.structs.replace(plan.setup or Setup(), small_sizes=small))
 
 
 def plan_of(history: History) -> Plan | None:

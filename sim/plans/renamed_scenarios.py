@@ -1,4 +1,4 @@
-"""Translates the scenario names in plans and histories that were saved with the names of version 0.2.0."""
+"""Translates the scenario names in plans and histories that earlier versions have saved."""
 
 from __future__ import annotations
 
@@ -6,12 +6,10 @@ from typing import Final
 
 _RENAMED_SCENARIOS: Final = {
     "anything": "fuzz",
-    "anything_small": "fuzz_small",
     "conversations": "vectors",
     "copies": "mirrors",
     "daily_work": "mixed_workload",
     "damage": "corruption",
-    "damage_small": "corruption_small",
     "far_apart": "multi_region",
     "held_up": "delayed_messages",
     "keeping": "retention",
@@ -21,13 +19,22 @@ _RENAMED_SCENARIOS: Final = {
     "poor_disks": "degraded_disks",
     "raft_anything": "raft_fuzz",
     "scripts": "traces",
-    "scripts_small": "traces_small",
     "silent_damage": "silent_corruption",
     "writing": "concurrent_writes",
     "wrong_clocks": "clock_skew",
 }
+SMALL_SCENARIOS: Final = {
+    "anything_small": "fuzz",
+    "configurations_small": "configurations",
+    "corruption_small": "corruption",
+    "damage_small": "corruption",
+    "fuzz_small": "fuzz",
+    "scripts_small": "traces",
+    "traces_small": "traces",
+}
+"""The scenarios up to version 0.5.0 whose name made every size small, each with today's scenario."""
 
 
 def find_current_scenario_name(saved: str) -> str:
     """Return today's name of the scenario that a saved file names."""
-    return _RENAMED_SCENARIOS.get(saved, saved)
+    return SMALL_SCENARIOS.get(saved) or _RENAMED_SCENARIOS.get(saved, saved)

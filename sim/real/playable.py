@@ -81,7 +81,7 @@ def adapt_plan_to_real_servers(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, 
         if reason:
             omitted.append(NotPlayed(f.describe(fault), reason, instead))
     end_ms = max(plan.end_ms, plan.heal_ms + _RECOVERY_MS) if setup.quicker else plan.end_ms
-    setup = replace(setup, quicker=0, step_us=0, snapshot_entries=0, snapshot_part=0)
+    setup = replace(setup, quicker=0, step_us=0, snapshot_entries=0, snapshot_part=0, small_sizes=())
     return replace(plan, setup=setup, clients=tuple(actions), faults=tuple(faults), end_ms=end_ms), omitted
 
 

@@ -15,6 +15,7 @@ from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Ambush, Blow, Cue, Fate, Fault, StepDown, Victim
 from sim.plans.actions import Action, AddConsumer, AddStream, Follow, Publish, Work
 from sim.plans.plan import Plan
+from sim.scenarios.drawn_sizes import with_drawn_sizes_and_payloads
 from sim.scenarios.exemptions import SHORT_RUN, STANDALONE, properties_except
 from sim.scenarios.scenario import Scenario
 from sim.world.setup import Setup
@@ -42,6 +43,7 @@ def deliveries() -> Scenario:
         _generate_plan,
         setup=Setup(routes_end=True),
         properties=properties_except(SHORT_RUN),
+        draw_sizes=with_drawn_sizes_and_payloads,
     )
 
 
@@ -55,6 +57,7 @@ def deliveries_standalone() -> Scenario:
         _generate_plan,
         setup=Setup(servers=1),
         properties=properties_except(STANDALONE),
+        draw_sizes=with_drawn_sizes_and_payloads,
     )
 
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -13,10 +12,8 @@ from msgspec.structs import replace
 from refjs.core.cluster.recovery.single_replica_recovery import TIMEOUT
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
-from sim.checkers.online.stepped_removals import judge_stepped_removals
 from sim.clients.concurrent_admin import TAGS, TIMEOUT_NS
 from sim.deployments.jetstream_cluster import JetStreamCluster
-from sim.deployments.small_sizes import small_sizes
 from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import (
     BitFlips,
@@ -34,6 +31,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull, Vary
 from sim.plans.plan import Plan
 from sim.scenarios import configurations, outages
+from sim.scenarios.drawn_sizes import judge_removals_of_small_sizes, with_drawn_sizes
 from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
 from sim.scenarios.field_generator import (
     generate_fault_or_action,
@@ -97,6 +95,8 @@ def fuzz() -> Scenario:
         generate_complete_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
+        within=judge_removals_of_small_sizes,
+        draw_sizes=with_drawn_sizes,
     )
 
 
@@ -109,6 +109,8 @@ def varied_configs_scenario() -> Scenario:
         configurations.generate_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
+        within=judge_removals_of_small_sizes,
+        draw_sizes=with_drawn_sizes,
     )
 
 
@@ -143,6 +145,8 @@ def conformance_trace_scenario() -> Scenario:
         partial(_deploy_cluster_or_standalone, as_served=True),
         _generate_trace_plan,
         clients=(),
+        within=judge_removals_of_small_sizes,
+        draw_sizes=with_drawn_sizes,
     )
 
 
@@ -156,6 +160,8 @@ def corruption() -> Scenario:
         clients=(),
         only_of_groups=frozenset(STANDALONE),
         only_if_survivable=FOLLOWS.union(BEYOND_REPAIR),
+        within=judge_removals_of_small_sizes,
+        draw_sizes=with_drawn_sizes,
     )
 
 
@@ -168,23 +174,6 @@ def concurrent_admin() -> Scenario:
         _generate_admin_plan,
         clients=(),
     )
-
-
-def with_small_thresholds(scenario: Scenario) -> Scenario:
-    """Return a variant of a scenario with tiny internal thresholds.
-
-    With tiny thresholds, a few dozen messages exercise code paths that normally need millions of messages.
-    """
-    question = f"Does `{scenario.name}` pass if pages, segments and incremental steps hold only a few messages each?"
-    return dataclasses.replace(
-        scenario, name=f"{scenario.name}_small", question=question, within=_small_and_judged, has_small_sizes=True
-    )
-
-
-@contextmanager
-def _small_and_judged() -> Iterator[None]:
-    with small_sizes(), judge_stepped_removals():
-        yield
 
 
 def plan_with_traces(plan: Plan, names: tuple[str, ...], traces: Mapping[str, dict[str, object]] | None = None) -> Plan:

@@ -43,12 +43,14 @@ _UNSUPPORTED: Final[dict[type, _Unsupported]] = {
     JetStreamCluster: _Unsupported("in a cluster", ()),
     StandaloneServer: _Unsupported("on a standalone server", _RAFT, ("tags",), (Reshape, StepDown)),
     RaftGroup: _Unsupported(
-        "in a bare Raft group", ("routes_end", "tags", "exact_clocks"), _SERVER[:-1], (Quota, Rekey)
+        "in a bare Raft group", ("routes_end", "tags", "exact_clocks", "small_sizes"), _SERVER[:-1], (Quota, Rekey)
     ),
-    LeafDeployment: _Unsupported("without JetStream", (*_RAFT, "profile", "sync_interval"), _SERVER, _JETSTREAM),
+    LeafDeployment: _Unsupported(
+        "without JetStream", (*_RAFT, "profile", "sync_interval", "small_sizes"), _SERVER, _JETSTREAM
+    ),
     RaftSteps: _Unsupported(
         "on scripted Raft steps",
-        (*_RAFT, "profile", "sync_interval", "latency_ns", "weather", "shape"),
+        (*_RAFT, "profile", "sync_interval", "small_sizes", "latency_ns", "weather", "shape"),
         _SERVER,
         _JETSTREAM,
     ),

@@ -15,23 +15,24 @@ from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.support.core_build import COMPILED
 from sim.checkers.online.stepped_removals import call_first, judge_stepped_removals
 from sim.checkers.online.whole_operations import judge_whole_operations
 from sim.deployments import final_state
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.long_work import LONG_WORK_CUES
-from sim.deployments.small_sizes import small_sizes
 from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Ambush, Blow, Cue, Fate, Fault, Victim
 from sim.plans.actions import STREAM, Vary
-from sim.plans.plan import Plan
+from sim.plans.plan import Plan, with_small_sizes
 from sim.scenarios.configurations import Request
 from sim.scenarios.deliveries import ACK_POLICIES
+from sim.scenarios.drawn_sizes import with_drawn_sizes_and_payloads
 from sim.scenarios.exemptions import SHORT_RUN, STANDALONE, properties_except
 from sim.scenarios.field_generator import pick_one, random_log_uniform, shuffled
 from sim.scenarios.options import Config
 from sim.scenarios.scenario import Scenario
-from sim.world.setup import Setup
+from sim.world.setup import ALL_SIZES, Setup, SizeGroup
 
 _ELECTED_MS: Final = 1_200
 _HEAL_MS: Final = 6_000
@@ -54,8 +55,8 @@ def long_operations() -> Scenario:
         partial(JetStreamCluster, quicker=_QUICKER, as_served=True),
         _generate_plan,
         properties=properties_except(SHORT_RUN),
-        within=_small_and_judged,
-        has_small_sizes=True,
+        within=_judge_operations,
+        draw_sizes=_draw_sizes,
     )
 
 
@@ -69,20 +70,29 @@ def long_operations_standalone() -> Scenario:
         _generate_plan,
         setup=Setup(servers=1),
         properties=properties_except(STANDALONE),
-        within=_small_and_judged,
-        has_small_sizes=True,
+        within=_judge_operations,
+        draw_sizes=_draw_sizes,
     )
 
 
 @contextmanager
-def _small_and_judged() -> Iterator[None]:
+def _judge_operations(_setup: Setup) -> Iterator[None]:
+    if COMPILED:  # The judges wrap methods of the core.
+        yield
+        return
     with (
-        small_sizes(),
         judge_stepped_removals(),
         judge_whole_operations() as judge,
         call_first(final_state, "record_final_state", judge.on_end),
     ):
         yield
+
+
+def _draw_sizes(rng: Rng, plan: Plan) -> Plan:
+    """Return the plan with random sizes, except that steps and turns stay small. Otherwise, no operation is long."""
+    plan = with_drawn_sizes_and_payloads(rng, plan)
+    small = {*(plan.setup or Setup()).small_sizes, SizeGroup.STEPS, SizeGroup.TURNS}
+    return with_small_sizes(plan, tuple(group for group in ALL_SIZES if group in small))
 
 
 def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
@@ -92,6 +102,7 @@ def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         routes_end=True,
         step_us=pick_one(rng, (50, 200, 500)),
         snapshot_entries=pick_one(rng, (0, 10, 40)),
+        small_sizes=ALL_SIZES,
     )
     stop = partial(_generate_stop, rng, is_cluster=len(servers) > 1)
     faults = tuple(stop(cue) for cue in LONG_WORK_CUES)

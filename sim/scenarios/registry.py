@@ -29,7 +29,6 @@ from sim.scenarios.fuzz import (
     fuzz,
     long_outages_scenario,
     varied_configs_scenario,
-    with_small_thresholds,
 )
 from sim.scenarios.gallery import scenario_for_published_bug
 from sim.scenarios.leafnodes import leaf_clusters
@@ -87,10 +86,6 @@ _ALL: Final = (
     concurrent_admin(),
     surveys(),
     corruption(),
-    with_small_thresholds(fuzz()),
-    with_small_thresholds(varied_configs_scenario()),
-    with_small_thresholds(conformance_trace_scenario()),
-    with_small_thresholds(corruption()),
     raft_group(),
     raft_fuzz(),
     silent_corruption(),
@@ -106,8 +101,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
 
 INTERNAL_SCENARIOS: Final = frozenset({
     "fuzz", "configurations", "vectors", "traces", "surveys", "workloads", "raft_group", "raft_fuzz",
-    "silent_corruption", "fuzz_small", "configurations_small", "traces_small", "corruption_small",
-    "deliveries", "deliveries_standalone", "long_operations", "long_operations_standalone",
+    "silent_corruption", "deliveries", "deliveries_standalone", "long_operations", "long_operations_standalone",
 })  # fmt: skip
 """The scenarios that serve only refjs's own tests. ``refjs sim list`` shows them with ``--all``."""
 

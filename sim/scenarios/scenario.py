@@ -93,16 +93,16 @@ class Scenario:
     """Additional SimPy processes, which start with each run."""
     only_of_groups: frozenset[str] = frozenset()
     """The properties that are not checked if the plan has only one server."""
-    within: Callable[[], AbstractContextManager[None]] = nullcontext
-    """A context manager that applies process-wide settings for the duration of a run."""
+    within: Callable[[Setup], AbstractContextManager[None]] = lambda _setup: nullcontext()
+    """Returns a context manager that applies process-wide settings for the duration of a run."""
     guest: Guest | None = None
     """Returns a context manager that runs a user's application while the plan is played."""
     only_if_survivable: frozenset[str] = frozenset()
     """The properties that are not checked if the plan's faults go beyond the durability guarantee."""
     rehearsal: Callable[[], Run] | None = None
     """Returns the first run of a user's application, which has no faults."""
-    has_small_sizes: bool = False
-    """Whether ``within`` shrinks the thresholds of the core, which a compiled core does not allow."""
+    draw_sizes: Callable[[Rng, Plan], Plan] | None = None
+    """Returns a generated plan with random sizes. Its random stream is not the one from which the plan is drawn."""
 
 
 @final
@@ -127,6 +127,8 @@ class Run:
 def generate_plan(scenario: Scenario, seed: int, profile: Release | None = None) -> Plan:
     """Generate a scenario's plan from a seed. ``profile`` selects the release that the servers imitate."""
     plan = complete(scenario, seed, scenario.plan(World(seed).stream("plan"), scenario.setup.server_names))
+    if scenario.draw_sizes is not None:
+        plan = scenario.draw_sizes(World(seed).stream("sizes"), plan)
     return with_profile(plan, profile)
 
 
@@ -177,7 +179,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     # A user's application may compute for as long as it likes.
     watchdog = raise_if_stalled(world, len(plan.server_names)) if scenario.guest is None else nullcontext()
     try:
-        with infrequent_gc(), scenario.within(), watchdog:
+        with infrequent_gc(), scenario.within(plan.setup or Setup()), watchdog:
             _execute_plan(scenario, world, history, plan)
     except (BadPlanError, BdbQuit):  # A debugger raises BdbQuit when the user quits.
         raise

@@ -38,8 +38,9 @@ from sim.plans.actions import (
     Publish,
     client_names,
 )
-from sim.plans.plan import BadPlanError, Plan
+from sim.plans.plan import BadPlanError, Plan, with_small_sizes
 from sim.scenarios.scenario import Run
+from sim.world.setup import SizeGroup
 
 SEEDS_TRIED: Final = 3
 """The number of seeds with which a smaller plan is tried before it is rejected."""
@@ -130,7 +131,7 @@ def _measure_plan(plan: Plan) -> tuple[int, ...]:
     """Return a plan's size, followed by tie-breakers.
 
     They count the random restarts in traces, the traces that are played whole, the selected steps and restarts of the
-    other traces, and the configuration settings and event-triggered faults.
+    other traces, the configuration settings and event-triggered faults, and the groups of small sizes.
     """
     plays = [each for each in plan.clients or () if isinstance(each, Play)]
     configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
@@ -140,6 +141,7 @@ def _measure_plan(plan: Plan) -> tuple[int, ...]:
         sum(not each.steps for each in plays),
         sum(len(each.steps) + len(each.restart_before) for each in plays),
         configured + sum(fault.times for fault in plan.faults if isinstance(fault, Ambush)),
+        len(_get_small_sizes(plan)),
     )
 
 
@@ -490,6 +492,21 @@ def shift_events_earlier(plan: Plan, since: int, by: int) -> Plan:
     )
 
 
+def _try_default_sizes(best: Run, quiet_ms: int) -> Steps:
+    """Try the default sizes for all groups at once, and then for each group."""
+    del quiet_ms
+    small = _get_small_sizes(best.plan)
+    if not small or (yield with_small_sizes(best.plan, ())) is not None:
+        return
+    for group in small:
+        others = tuple(each for each in _get_small_sizes(best.plan) if each is not group)
+        best = (yield with_small_sizes(best.plan, others)) or best
+
+
+def _get_small_sizes(plan: Plan) -> tuple[SizeGroup, ...]:
+    return () if plan.setup is None else plan.setup.small_sizes
+
+
 def _replace_action(plan: Plan, index: int, action: Action) -> Plan:
     actions = plan.clients or ()
     return replace(plan, clients=(*actions[:index], action, *actions[index + 1 :]))
@@ -503,4 +520,4 @@ _OF_LINES: Final = (
     _try_fewer_actions,
     _try_fewer_steps,
 )
-_OF_NUMBERS: Final = (_try_shorter_durations, _try_fewer_publishes, _try_simpler_settings)
+_OF_NUMBERS: Final = (_try_shorter_durations, _try_fewer_publishes, _try_simpler_settings, _try_default_sizes)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
 from sys import intern
-from typing import Annotated, TypeAlias, final
+from typing import Annotated, Final, TypeAlias, final
 
 import msgspec
 
@@ -27,6 +28,20 @@ class Weather(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     duplicate_ppm: Ppm = 0
     fifo: bool = False
     """Whether each link delivers packets in the order in which they were sent."""
+
+
+class SizeGroup(StrEnum):
+    """A group of the servers' internal sizes, which a run can make small (``sim.deployments.small_sizes``)."""
+
+    PAGES = "pages"
+    CACHES = "caches"
+    SEGMENTS = "segments"
+    BLOCKS = "blocks"
+    STEPS = "steps"
+    TURNS = "turns"
+
+
+ALL_SIZES: Final = tuple(SizeGroup)
 
 
 @final
@@ -69,6 +84,8 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The command-line arguments of a user's application."""
     stall_after_ms: Millis = 0
     """The silence after which a consumer or a watcher of a user's application has stalled, or 0 for a minute."""
+    small_sizes: tuple[SizeGroup, ...] = ()
+    """The groups of sizes that are small on every server, for the whole run. The others have their defaults."""
 
     @property
     def sync_interval_ns(self) -> Nanos | None:

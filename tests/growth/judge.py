@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import multiprocessing
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import product
 from typing import Final
+from unittest.mock import patch
 
 from refjs.core.engine.turn import TurnLimits
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import MILLISECOND
-from sim.deployments.small_sizes import small_sizes
 from tests.growth.operations import OPERATIONS
 from tests.growth.servers import Cost
 from tests.growth.states import BODY_SIZE, DIRECTIONS, Setup, State
@@ -23,30 +25,38 @@ from tests.growth.states import BODY_SIZE, DIRECTIONS, Setup, State
 SIZE: Final = 300
 FACTOR: Final = 10
 LIMITS: Final = TurnLimits(work=8, size=2 * BODY_SIZE)
-_SIZES: Final = {
-    "refjs.core.stream.message_index": {"ROWS": 64, "_LOADED_MAX": 4, "_SEPARATED_MAX": 512},
-    "refjs.core.stream.store": {"CACHED_MAX": 64, "CACHED_BYTES_MAX": 2 * BODY_SIZE},
-    "refjs.core.stream.paging": {"_KEPT": 48, "_SPILLED_PER_STEP": 16},
-    "refjs.core.stream.incremental_state": {"_FREED_AT_ONCE": 64},
-    "refjs.core.stream.compaction": {"_PAGE_COST": 1, "CHUNK": 16},
-    "refjs.core.stream.encoded_ids": {"_BLOCK": 32},
-    "refjs.core.types.steps": {"_RUN": 64, "_SAMPLED": 8},
-    "refjs.core.storage.read_cache": {"_WINDOWS_MAX": 2, "_NEAR": 1024, "_AHEAD": 4096},
-    "refjs.core.replica.stream_log": {
-        "SEGMENT_MIN": 32 << 10,
-        "_PAGES": 1,
-        "_MOVED_MIN": 8,
-        "_MOVED_MAX": 16,
-        "_DELETED_MAX": 4,
-    },
-    "refjs.core.storage.segment_usage": {"_SEGMENTS": 8, "_SIZE_MAX": 128 << 10},
-    "refjs.core.cluster.groups.group": {"_LARGE_INDEX": 8 << 10, "_BACKLOG_FULL": 256 << 10, "_JOURNAL_MAX": 32},
-    "refjs.core.cluster.groups.logs": {"_READY_BYTES": 16 << 10},
-    "refjs.core.replica.erasure": {"_PIECE": 1024},
-    "refjs.core.cluster.groups.group_bodies": {"_PAGES": 1, "_MOVED": 16, "_GATHERED_MAX": 64 << 10},
-    "refjs.core.jetstream.api.paging": {"NAMES_PAGE": 16, "LIST_PAGE": 8},
+_SIZES: Final = Sizes(
+    page_rows=64,
+    cached_pages=4,
+    cached_messages=64,
+    cached_bytes=2 * BODY_SIZE,
+    segment_bytes=32 << 10,
+    disk_block_bytes=1024,
+    compressed_block_bytes=2048,
+    write_bytes=64 << 10,
+    chunk=16,
+    sorted_at_once=64,
+    moved_messages=16,
+)
+"""The sizes of the storage, which must be well below ``SIZE``."""
+_CONSTANTS: Final = {
+    "refjs.core.stream.message_index._SEPARATED_MAX": 512,
+    "refjs.core.replica.stream_log._DELETED_MAX": 4,
+    "refjs.core.storage.segment_usage._SEGMENTS": 8,
+    "refjs.core.storage.segment_usage._SIZE_MAX": 128 << 10,
+    "refjs.core.cluster.groups.group._LARGE_INDEX": 8 << 10,
+    "refjs.core.cluster.groups.group._BACKLOG_FULL": 256 << 10,
+    "refjs.core.cluster.groups.group._JOURNAL_MAX": 32,
+    "refjs.core.cluster.groups.logs._READY_BYTES": 16 << 10,
+    "refjs.core.replica.erasure._PIECE": 1024,
+    "refjs.core.jetstream.api.consumer_api.NAMES_PAGE": 16,
+    "refjs.core.jetstream.api.paging.NAMES_PAGE": 16,
+    "refjs.core.jetstream.api.stream_api.NAMES_PAGE": 16,
+    "refjs.core.jetstream.api.consumer_api.LIST_PAGE": 8,
+    "refjs.core.jetstream.api.paging.LIST_PAGE": 8,
+    "refjs.core.jetstream.api.stream_api.LIST_PAGE": 8,
 }
-"""The sizes of the storage and of the API's pages, which must be well below ``SIZE``."""
+"""The other bounds on a turn's work, and the API's pages. Tracing needs the uncompiled core, so they can be patched."""
 _COMPACT_ENTRIES: Final = 16
 _NOISE: Final = 1.5
 """The factor by which two costs may differ, because the turns of the two runs do not contain the same chores."""
@@ -85,8 +95,10 @@ def list_cases() -> list[Case]:
 
 def judge_cases(setup: Setup, operations: Sequence[str], size: int = SIZE) -> Iterator[tuple[Case, list[str]]]:
     """Yield each case with the descriptions of what has grown."""
-    with small_sizes(_SIZES):
-        _states[:] = [State(setup, each, LIMITS, _COMPACT_ENTRIES) for each in (size, FACTOR * size)]
+    with ExitStack() as stack:
+        for name, small in _CONSTANTS.items():
+            stack.enter_context(patch(name, small))
+        _states[:] = [State(setup, each, LIMITS, _SIZES, _COMPACT_ENTRIES) for each in (size, FACTOR * size)]
         # Each operation runs in a forked process, which gives it a copy of the state.
         with multiprocessing.get_context("fork").Pool(1, maxtasksperchild=1) as pool:
             for name in operations:

@@ -21,6 +21,7 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.timers import FAR
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import Nanos
 from tests.support.cluster_net import ClusterNet
 
@@ -54,7 +55,7 @@ class _Standalone:
 class Servers(ClusterNet):
     """A standalone server or a cluster. Inside ``measure``, every turn of every server is added to a ``Cost``."""
 
-    def __init__(self, count: int, limits: TurnLimits, compact_entries: int) -> None:
+    def __init__(self, count: int, limits: TurnLimits, sizes: Sizes, compact_entries: int) -> None:
         self._cost: Cost | None = None
         self._limits = limits
         # A cache without room counts the calls of a function that does nothing. Both are written in C, which makes the
@@ -66,7 +67,9 @@ class Servers(ClusterNet):
         """The lines that each function has run in the turn with the number ``profiled_turn``."""
         self._spare = 0
         """The bytes that the files have reserved beyond their contents in this turn. A real disk needs no memory."""
-        super().__init__(count, turn=limits, compact_entries=compact_entries, retain_entries=compact_entries // 8)
+        super().__init__(
+            count, turn=limits, sizes=sizes, compact_entries=compact_entries, retain_entries=compact_entries // 8
+        )
         for disk in self.disks.values():
             disk.append = partial(self._append_to_file, disk)  # type: ignore[method-assign]
 
@@ -78,7 +81,8 @@ class Servers(ClusterNet):
     def _create_node(self, name: str) -> Any:  # noqa: ANN401 - a node or a broker
         if len(self.names) > 1:
             return super()._create_node(name)
-        return _Standalone(Broker(BrokerOptions(turn=self._limits), now=self.now, seed=1, disk=self.disks[name]))
+        options = BrokerOptions(turn=self._limits, sizes=self._sizes)
+        return _Standalone(Broker(options, now=self.now, seed=1, disk=self.disks[name]))
 
     @contextmanager
     def measure(self) -> Iterator[Cost]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from refjs.core.engine.turn import TurnLimits
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
@@ -36,9 +37,9 @@ class Setup:
 class State:
     """Running servers with a client. ``size`` is the number of things in the direction of the ``setup``."""
 
-    def __init__(self, setup: Setup, size: int, limits: TurnLimits, compact_entries: int) -> None:
+    def __init__(self, setup: Setup, size: int, limits: TurnLimits, sizes: Sizes, compact_entries: int) -> None:
         self.setup, self.size = setup, size
-        self.net = Servers(setup.replicas, limits, compact_entries)
+        self.net = Servers(setup.replicas, limits, sizes, compact_entries)
         if setup.replicas > 1:
             self.net.elect()
             self.net.run(2 * SECOND)

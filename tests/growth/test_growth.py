@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.types import steps
+from refjs.core.subject.index import SubjectTree
 from refjs.support.core_build import COMPILED
 from tests.growth.judge import judge_cases, list_cases
 from tests.growth.states import Setup
@@ -62,8 +62,8 @@ def test_drawn_case_does_not_grow(seed: int) -> None:
 @pytest.mark.long
 def test_judge_finds_a_scan_without_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     """If the subject index is scanned in one piece, the longest turn of a request for subjects grows."""
-    monkeypatch.setattr("refjs.core.subject.index.CHUNK", 1 << 30)
-    monkeypatch.setattr(steps, "CHUNK", 1 << 30)
+    scan = SubjectTree.scan
+    monkeypatch.setattr(SubjectTree, "scan", lambda tree, pattern, _size: scan(tree, pattern, 1 << 30))
 
     (finding,) = _list_findings(Setup("subjects", storage="memory"), ["stream info, some subjects"])
 

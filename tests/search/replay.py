@@ -22,7 +22,6 @@ from refjs.conform.traces.trace import Trace
 from refjs.control.core_state import list_stream_hosts
 from refjs.core.consumer.entries import Reconfigure, Reset
 from refjs.core.engine.events import Effect, Event
-from refjs.core.jetstream.backups import backup_content
 from refjs.core.replica.damaged_replay import Replay
 from refjs.core.replica.entries import (
     Adopt,
@@ -43,6 +42,7 @@ from refjs.core.storage.records import FRAME_SIZE
 from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import Expire, Fire, Publish
 from refjs.core.types.config import DeliverPolicy
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import Nanos, Seq
@@ -89,6 +89,7 @@ class _RecordingBroker:
     def __init__(self) -> None:
         self._disk = MemoryDisk()
         self._broker = new_broker(disk=self._disk)
+        self._broker.options.sizes = Sizes(write_bytes=1)  # A short trace's backup would otherwise fit into one entry.
         self._next_indexes: dict[str, int] = {}
         self._assignments: dict[str, dict[int, AssignStream]] = {}
         self._histories: dict[str, dict[Seq, Content]] = {}
@@ -212,8 +213,7 @@ def _find_violation_after_compaction(moment: _Moment, damaged: list[_Entry]) -> 
 def decide(trace: Trace, seed: int) -> Verdict:
     """Play ``trace``, and damage each range at each moment. If those are too many, ``seed`` chooses a sample."""
     broker = _RecordingBroker()
-    with patch.object(backup_content, "_PART", 1):  # The backup of a short trace would otherwise fit into one entry.
-        play(BrokerLink(broker), [trace], [PREFIX])
+    play(BrokerLink(broker), [trace], [PREFIX])
     cases = [
         (moment, moment.entries[at : at + size])
         for moment in broker.moments

@@ -11,6 +11,7 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.core.storage.codec import Reader
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.rng import Rng
 from refjs.core.types.steps import finish, sort_in_steps
 from sim.checkers.verdict import Kind
@@ -27,13 +28,13 @@ from sim.scenarios.scenario import generate_plan, run
 from sim.search.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.search.exploration.mutators import FUZZ, SHARES, apply_mutators
 from sim.search.exploration.reach import list_core_functions, measure_reach, record_entered_functions
-from sim.search.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
+from sim.search.exploration.search import generate_plans, run_plan_with_coverage
 from sim.traces.adaptation import list_recorded_traces
 from sim.world.setup import Setup
 from tools.corpus.sites import minimize_corpus
 from tools.corpus.writer import write_seed_corpus
 
-SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in fuzzable_scenarios()]
+SEED_CORPUS: Final = read_seed_corpus()
 PIECE: Final = 20
 FIRST: Final = 4 * PIECE
 """This many plans of the seed corpus run without the ``slow`` mark."""
@@ -88,7 +89,7 @@ def test_initial_round_has_every_trace_and_vector_once() -> None:
         s.name for s in list_recorded_traces()
     )
     assert len(every) - len(playing) == len(vectors_expected_to_pass())
-    plan, action = next(each for each in playing if each[0].scenario in fuzzable_scenarios())
+    plan, action = playing[0]
     outcome = run(SCENARIOS[plan.scenario], 1, plan)
     assert outcome.result.kind is Kind.OK
     assert tuple(talk.vector for talk in outcome.history.of(VectorPlayed)) == action.scripts
@@ -156,7 +157,7 @@ def test_reach_counts_the_functions_that_were_called() -> None:
     with record_entered_functions() as entered:
         reader = Reader(b"\x01\x02")
         assert (reader.u64(), reader.offset, reader.u64()) == (1, 1, 2)
-        assert finish(sort_in_steps([2, 1])) == [1, 2]
+        assert finish(sort_in_steps([2, 1], DEFAULT_SIZES)) == [1, 2]
 
     names = {name.removeprefix("refjs.core.") for name in entered}
     assert {"storage.codec.Reader.offset", "storage.codec.Reader.u64", "types.steps.sort_in_steps"} <= names
@@ -201,7 +202,7 @@ def test_explore_command_resumes_from_its_directory(tmp_path: Path, capsys: pyte
 def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The error names the scenarios that can be explored."""
     assert main(["sim", "explore", "--scenario", "chaos", "--out", str(tmp_path)]) == 2
-    assert "'chaos' cannot be explored with this core; these can: fuzz," in capsys.readouterr().err
+    assert "'chaos' cannot be explored; these can: fuzz," in capsys.readouterr().err
 
 
 @pytest.mark.long

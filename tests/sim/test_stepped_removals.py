@@ -20,10 +20,10 @@ from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from sim import SCENARIOS, Plan, run
 from sim.checkers.online.stepped_removals import SteppedRemovals, judge_stepped_removals
-from sim.deployments.small_sizes import small_sizes
+from sim.deployments.small_sizes import SHORT_TURNS, SMALL_SIZES
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.plans.plan import parse_plan
-from sim.world.setup import Setup
+from sim.world.setup import ALL_SIZES, Setup
 from tests.support.cluster_net import Client, ClusterNet
 from tests.support.virtual_api import ask, enter, received
 
@@ -56,7 +56,7 @@ class _Scene:
     def __init__(self, seed: int, max_storage: int = -1, **config: object) -> None:
         owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
         security = SecurityConfig((owner, AccountConfig("SYS", users=(UserConfig("s", "s"),))), system_account="SYS")
-        self.net = ClusterNet(seed=seed, haste=8, security=security)
+        self.net = ClusterNet(seed=seed, haste=8, security=security, turn=SHORT_TURNS, sizes=SMALL_SIZES)
         self.net.elect()
         self.config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "allow_direct": True, **config}
         client = self.net.connect("n1", "a")
@@ -157,8 +157,8 @@ _COUNTS: Final[dict[str, Callable[[_Scene], bytes]]] = {
 
 @pytest.fixture
 def judge() -> Iterator[SteppedRemovals]:
-    """Make the steps small, and judge the reads."""
-    with small_sizes(), judge_stepped_removals() as judge:
+    """Judge the reads."""
+    with judge_stepped_removals() as judge:
         yield judge
 
 
@@ -400,26 +400,26 @@ def test_random_requests_during_overlapping_removals_are_all_answered(seed: int)
     assert [node.broker.engine.gates.closed for node in scene.net.nodes.values()] == [[]] * 3
 
 
-def test_small_scenarios_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_small_sizes_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:
     """A simulated consumer that reads during a purge passes, and fails if the gate stays open."""
     clients = AddStream(0), Publish(0, "p1", 60, 5), AddConsumer(12_000), Pull(14_000, "c1", 1), Purge(14_000, keep=1)
-    plan = Plan(1, 40_000, (), clients, Setup(servers=3))
-    assert run(SCENARIOS["fuzz_small"], 1, plan).result.kind == "ok", run(SCENARIOS["fuzz_small"], 1, plan).result
+    plan = Plan(1, 40_000, (), clients, Setup(servers=3, small_sizes=ALL_SIZES))
+    assert run(SCENARIOS["fuzz"], 1, plan).result.kind == "ok", run(SCENARIOS["fuzz"], 1, plan).result
 
     monkeypatch.setattr(ReadGate, "close", lambda *_: None)
-    assert "was read during its removal" in str(run(SCENARIOS["fuzz_small"], 1, plan).result)
+    assert "was read during its removal" in str(run(SCENARIOS["fuzz"], 1, plan).result)
 
 
 def test_last_step_of_an_expiry_check_is_not_taken_for_a_new_check() -> None:
     """Message 14 expires between the start of a check and its last entry, so a consumer may still receive it."""
     plan = parse_plan(_EXPIRY_DURING_A_CHECK)
-    assert run(SCENARIOS["corruption_small"], plan.seed, plan).result.kind == "ok"
+    assert run(SCENARIOS["corruption"], plan.seed, plan).result.kind == "ok"
 
 
 def _fill_standalone(max_age: int = 0, max_storage: int = -1) -> tuple[VirtualServer, VirtualClient]:
     """Return a standalone server with the streams ``S`` and ``T``, which got their messages at the same time."""
     owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=max_storage))
-    server = VirtualServer(BrokerOptions(security=SecurityConfig((owner,))))
+    server = VirtualServer(BrokerOptions(security=SecurityConfig((owner,)), sizes=SMALL_SIZES))
     client = enter(server, "a", "SUB answer 1", "SUB later 2")
     for name in "ST":
         assert "config" in ask(client, f"STREAM.CREATE.{name}", {"name": name, "max_age": max_age})

@@ -31,6 +31,7 @@ from refjs.core.raft.state import Role
 from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.disk import Disk
 from refjs.core.stream.store import MessageStore
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.core.wire import client as wire
@@ -38,7 +39,6 @@ from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from refjs.core.wire.parser import Parser
 from refjs.server.machine.crypto import LibraryCrypto
-from sim.deployments.small_sizes import get_turn_limits
 
 __all__ = ["EPOCH", "LATENCY", "NO_RESPONDERS", "SYNC", "Client", "ClusterNet", "Loses", "cluster", "stocked_cluster"]
 
@@ -165,6 +165,7 @@ class ClusterNet(VirtualCluster):
         keys: Keyring | None = None,
         joins: bool = False,
         turn: TurnLimits | None = None,
+        sizes: Sizes = DEFAULT_SIZES,
         stores_all_memory_streams: bool = False,
         outside: Callable[[str], ExternalServices] | None = None,
     ) -> None:
@@ -176,7 +177,8 @@ class ClusterNet(VirtualCluster):
         """Returns the JWT store and the keys of a starting server. With it, servers also verify signatures."""
         self._joins = joins
         self._newcomers: list[str] = []
-        self._turn = turn or get_turn_limits()
+        self._turn = turn or TurnLimits()
+        self._sizes = sizes
         self._haste = haste
         self.stores_all_memory_streams = stores_all_memory_streams
         """Whether the next server to start writes a memory stream with one replica to its disk, as 0.4.0 did."""
@@ -217,6 +219,7 @@ class ClusterNet(VirtualCluster):
             cluster_name="test",
             security=self.security,
             turn=self._turn,
+            sizes=self._sizes,
             bounds=self.bounds.get(name, JetStreamBounds()),
         )
         cluster = ClusterOptions(

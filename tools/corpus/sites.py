@@ -24,12 +24,13 @@ from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.rng import Rng
 from sim.conformance_pass import plans_for_vectors
-from sim.plans.plan import Plan
+from sim.plans.plan import Plan, with_small_sizes
 from sim.scenarios.fuzz import plan_with_traces
 from sim.search.exploration.corpus import Entry
 from sim.search.exploration.mutators import generate_random_plan
 from sim.search.exploration.search import Execution, run_plan_with_coverage
 from sim.traces.adaptation import list_recorded_traces
+from sim.world.setup import ALL_SIZES
 from tools.mutants.coverage import core_modules, mutants_in_simulated_code
 from tools.mutants.patch import Mutant
 from tools.mutants.probes import Probes
@@ -42,7 +43,6 @@ REDUNDANCY: Final = 2
 One plan is not enough, because a plan can execute mutated code without the bug having a visible effect.
 """
 _FIRST_RENEWAL: Final = 32
-_PLAYING: Final = ("traces", "traces_small")
 _LEAST_SECONDS: Final = 0.05
 
 
@@ -120,7 +120,11 @@ def conformance_trace_plans(rng: Rng) -> list[Plan]:
         names = [name for part in pool.map(partial(_find_rare_site_traces, parts), range(parts)) for name in part]
     return [
         *plans_for_vectors(),
-        *(plan_with_traces(generate_random_plan(rng, [kind]), (name,)) for name in names for kind in _PLAYING),
+        *(
+            with_small_sizes(plan_with_traces(generate_random_plan(rng, ["traces"]), (name,)), small)
+            for name in names
+            for small in ((), ALL_SIZES)
+        ),
     ]
 
 

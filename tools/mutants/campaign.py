@@ -23,10 +23,11 @@ from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Kind
 from sim.deployments.profiles import SAFE
 from sim.deployments.raft_group import RaftGroup
-from sim.plans.plan import Plan
+from sim.plans.plan import Plan, with_small_sizes
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, run
 from sim.search.shrinking import AT_ONCE, Failure, plan_size, shrink
+from sim.world.setup import ALL_SIZES
 from tools.mutants.patch import Mutant, Patch, TimeLimitError, apply_mutants, cpu_time_limit, load_patch_mutants
 from tools.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from tools.mutants.triggers import TRIGGERS
@@ -131,6 +132,7 @@ def scenario_for_patch(patch: Patch) -> Scenario:
         clients=patch.clients or scenario.clients,
         plan=TRIGGERS.get(patch.trigger, scenario.plan),
         setup=replace_struct(scenario.setup, servers=patch.servers),
+        draw_sizes=(lambda _rng, plan: with_small_sizes(plan, ALL_SIZES)) if patch.small_sizes else None,
     )
     if not patch.contested and not patch.switch:
         return scenario

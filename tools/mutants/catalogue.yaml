@@ -871,7 +871,8 @@
   sound: yield from host.log.erase(replica.erased.pop())
   faulty: replica.erased.pop()
   killed_by: [P16]
-  scenario: fuzz_small
+  scenario: fuzz
+  small_sizes: true
   trigger: no_faults
   clients:
   - {do: send, at_ms: 0, client: o1, count: 60, every_ms: 10, text: own, erase_one_in: 5}

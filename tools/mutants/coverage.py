@@ -50,12 +50,11 @@ SCENARIOS: Final = (
     SEED_CORPUS,
     ALL_TRACES,
     "fuzz",
-    "fuzz_small",
     "configurations",
     "outages",
     "raft_fuzz",
     "concurrent_admin",
-    "corruption_small",
+    "corruption",
 )
 _MODEL_ONLY: Final = frozenset({"fork", "fingerprint"})
 _SOLO_RUNS: Final = 1

@@ -25,10 +25,10 @@ from sim.checkers.verdict import Kind
 from sim.plans.plan import Plan, in_words
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.search.exploration.corpus import Corpus
+from sim.search.exploration.mutators import SHARES
 from sim.search.exploration.search import (
     Execution,
     explore,
-    fuzzable_scenarios,
     generate_plans,
     run_plan_with_coverage,
     shrink_plan,
@@ -61,7 +61,7 @@ class Exploration(Target):
         with apply_mutants(*mutants):  # Reject overlapping patches and a compiled core before any worker starts.
             alive = {mutant.name: mutant for mutant in mutants}
         corpus, cores, spent = Corpus(), cpu_count() or 1, 0.0
-        generated = generate_plans(Rng(args.seed), corpus, fuzzable_scenarios(), read_seed_corpus(), is_new=True)
+        generated = generate_plans(Rng(args.seed), corpus, list(SHARES), read_seed_corpus(), is_new=True)
         with TemporaryDirectory() as folder:
             # The worker processes share their results through the file ``kills.jsonl``.
             kills = Path(folder, "kills.jsonl")

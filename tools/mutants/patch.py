@@ -56,6 +56,7 @@ class Patch(msgspec.Struct, frozen=True):
     servers: int = 3
     contested: bool = False
     prevotes: bool = False
+    small_sizes: bool = False
 
 
 class Edit(NamedTuple):

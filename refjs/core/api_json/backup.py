@@ -27,6 +27,7 @@ from refjs.core.errors.table import BAD_REQUEST, ApiError
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.config import ConsumerConfig, StreamConfig
 from refjs.core.types.digits import parse_u64_text
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.json_syntax import Json
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import SequenceInfo
@@ -208,17 +209,17 @@ def _read_sequence_info(record: Record | None) -> SequenceInfo:
     )
 
 
-def consumer_backup_json(backup: ConsumerBackup) -> Steps[list[bytes]]:
+def consumer_backup_json(backup: ConsumerBackup, sizes: Sizes) -> Steps[list[bytes]]:
     """Encode a consumer as a JSON record for a backup. The result is in pieces, because it can be large."""
     config, delivered = consumer_config_json(backup.config, None), _sequence_pair_json(backup.delivered)
     head = f'{{"config":{config},"state":{{"delivered":{delivered},"ack_floor":{_sequence_pair_json(backup.ack_floor)}'
     pending = (f'"{seq}":{{"Sequence":{first},"Timestamp":{since}}}' for seq, first, since in backup.pending)
-    redelivered = yield from sort_in_steps(list(backup.redelivered))
+    redelivered = yield from sort_in_steps(list(backup.redelivered), sizes)
     counts = (f'"{seq}":{backup.redelivered[seq]}' for seq in redelivered)
     pieces = [head.encode()]
     for name, members in ((b"pending", pending), (b"redelivered", counts)):
         opening = b',"%b":{' % name
-        for chunk in split_into_chunks(members):
+        for chunk in split_into_chunks(members, sizes.chunk):
             pieces.append(opening + ",".join(chunk).encode())
             opening = b","
             yield 4

@@ -613,5 +613,6 @@ def _open_standalone_logs(options: BrokerOptions, disk: Disk | None, keys: Keyri
         disk if disk is not None else MemoryDisk(),
         options.server_name,
         keys if keys is not None else NoKeys(),
+        options.sizes,
         accounts=[account.name for account in options.security.accounts],
     )

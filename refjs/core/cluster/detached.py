@@ -62,11 +62,11 @@ class DetachedLogs(LocalLogs):
 
     def __init__(self, options: BrokerOptions, disk: Disk, keys: Keyring, rng: Rng, now: Nanos) -> None:
         accounts = [account.name for account in options.security.accounts]
-        super().__init__(disk, options.server_name, keys, accounts=accounts)
+        super().__init__(disk, options.server_name, keys, options.sizes, accounts=accounts)
         me = ServerId(options.server_name)
         self.member = ClusterOptions(me, [me], joins=True)
         self.cluster = ClusterLogs(
-            self.member, self.disk, keys, Roster(me, [], _fail_on_status_request, [], now), rng, now
+            self.member, self.disk, keys, Roster(me, [], _fail_on_status_request, [], now), rng, now, options.sizes
         )
         self.stored: list[AssignStream] = []
         """The cluster's streams that have files on this disk."""

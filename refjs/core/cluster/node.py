@@ -125,7 +125,7 @@ class Node:
         self._outgoing: list[SendPeer] = []
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
         self._roster = Roster(cluster.me, others, self._build_server_status, self._outgoing, now)
-        self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
+        self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now, options.sizes)
         self._leader_queries = LeaderQueries(
             self._roster, self._outgoing, self._logs, self._answer_leader_query, self._try_admit_leader_query
         )

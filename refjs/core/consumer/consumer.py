@@ -38,7 +38,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config, encode_config
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.rule_set import RULES_11
-from refjs.core.types.steps import CHUNK, Steps, finish
+from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 
 _FOREVER: Final[Nanos] = 1 << 61
@@ -325,9 +325,9 @@ class Consumer:
         else:
             self._ack_one(entry.seq, entry.timestamp, applied)
 
-    def may_ack_many(self) -> bool:
-        """Return whether one ack can cover more than a few messages."""
-        return self.config.ack_policy is not AckPolicy.EXPLICIT and len(self.pending) > CHUNK
+    def may_ack_many(self, few: int) -> bool:
+        """Return whether one ack can cover more than ``few`` messages."""
+        return self.config.ack_policy is not AckPolicy.EXPLICIT and len(self.pending) > few
 
     def acknowledge_through(self, entry: Acknowledge | Terminate, applied: Applied) -> Steps[None]:
         """Acknowledge all messages up to ``entry.seq``.

@@ -12,10 +12,8 @@ from collections import deque
 from heapq import heapify, heappop, heappush
 from typing import Final, final
 
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.units import Nanos, Subject
-
-_LEFT_MAX: Final = 64
-"""The number of leftover entries from ended pull requests that the queue tolerates before it cleans them up."""
 
 
 @final
@@ -192,7 +190,9 @@ class WaitQueue:
     requests are removed lazily from the queue and from the heap of deadlines.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, sizes: Sizes = DEFAULT_SIZES) -> None:
+        self._left_max = 2 * sizes.chunk
+        """The number of leftover entries that never cause a rebuild of the queue."""
         self._turns: RequestOrder = RoundRobin()
         self._count = 0
         self._deadlines: list[tuple[Nanos, int, PullRequest]] = []
@@ -226,7 +226,7 @@ class WaitQueue:
         if request.heartbeat:
             self._with_heartbeat.setdefault(request.reply, []).append(request)
         self._watch(request)
-        if self._turns.slots() + len(self._deadlines) > 3 * self._count + _LEFT_MAX:
+        if self._turns.slots() + len(self._deadlines) > 3 * self._count + self._left_max:
             self._remove_ended_requests()
 
     def _unregister_request(self, request: PullRequest) -> None:

@@ -8,6 +8,7 @@ from typing import Final
 
 from refjs.core.consumer.consumer import Consumer, Delivery, Start
 from refjs.core.storage.codec import Reader, Writer
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.plain import decode_consumer_config
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
@@ -19,10 +20,10 @@ _CONSUMER_WORK: Final = 8
 
 def write_consumer(writer: Writer, consumer: Consumer) -> None:
     """Append the canonical encoding of ``consumer``."""
-    finish(write_consumer_in_steps(writer, consumer))
+    finish(write_consumer_in_steps(writer, consumer, DEFAULT_SIZES))
 
 
-def write_consumer_in_steps(writer: Writer, consumer: Consumer) -> Steps[None]:
+def write_consumer_in_steps(writer: Writer, consumer: Consumer, sizes: Sizes) -> Steps[None]:
     """Do what ``write_consumer`` does."""
     if consumer.unconfirmed:  # An empty name introduces them, so that other consumers keep the encoding of format 10.
         writer.text("")
@@ -38,7 +39,7 @@ def write_consumer_in_steps(writer: Writer, consumer: Consumer) -> Steps[None]:
     writer.i64(consumer.timestamp)
     writer.u64(consumer.revision)
     writer.u64(consumer.next_seq)
-    yield from _write_seqs(writer, consumer.first)
+    yield from _write_seqs(writer, consumer.first, sizes)
     _write_sequence_info(writer, consumer.delivered)
     _write_sequence_info(writer, consumer.ack_floor)
     writer.u64(consumer.num_pending)
@@ -48,19 +49,20 @@ def write_consumer_in_steps(writer: Writer, consumer: Consumer) -> Steps[None]:
         writer.u64(pending.consumer_seq)
         writer.i64(pending.deadline)
         yield 1
-    yield from _write_seqs(writer, list(consumer.pending.iter_redelivery_queue()))
+    yield from _write_seqs(writer, list(consumer.pending.iter_redelivery_queue()), sizes)
     writer.u64(len(consumer.deliveries))
-    for seq in (yield from sort_in_steps(list(consumer.deliveries))):
+    for seq in (yield from sort_in_steps(list(consumer.deliveries), sizes)):
         writer.u64(seq)
         writer.u64(consumer.deliveries[seq])
         yield 1
-    yield from _write_seqs(writer, (yield from sort_in_steps(list(consumer.exhausted))))
+    exhausted = yield from sort_in_steps(list(consumer.exhausted), sizes)
+    yield from _write_seqs(writer, exhausted, sizes)
     yield _CONSUMER_WORK
 
 
-def _write_seqs(writer: Writer, seqs: Collection[Seq]) -> Steps[None]:
+def _write_seqs(writer: Writer, seqs: Collection[Seq], sizes: Sizes) -> Steps[None]:
     writer.u64(len(seqs))
-    for chunk in split_into_chunks(seqs):
+    for chunk in split_into_chunks(seqs, sizes.chunk):
         for seq in chunk:
             writer.u64(seq)
         yield 2

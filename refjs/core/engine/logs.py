@@ -22,6 +22,7 @@ from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
 from refjs.core.storage.headroom import HeadroomDisk, as_headroom_disk
 from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import LostMessage
 from refjs.core.types.profile import Profile
@@ -40,6 +41,8 @@ class Logs(ABC):
 
     disk: HeadroomDisk
     """The disk that holds the logs."""
+    sizes: Sizes
+    """The broker option of the same name."""
     gathers: bool = False
     """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
     last_checkpoint_turn: Nanos = 0
@@ -63,7 +66,7 @@ class Logs(ABC):
         """Build a replica from a snapshot that the log returned from ``pop_pending_snapshot``."""
         from refjs.core.replica.replica import Replica
 
-        return Replica.restore(snapshot, profile)
+        return Replica.restore(snapshot, profile, None, self.sizes)
 
     def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
         """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
@@ -191,9 +194,12 @@ class LocalLogs(Logs):
 
     gathers = True
 
-    def __init__(self, disk: Disk, server_name: str, keys: Keyring, *, accounts: Sequence[str] = ()) -> None:
+    def __init__(
+        self, disk: Disk, server_name: str, keys: Keyring, sizes: Sizes, *, accounts: Sequence[str] = ()
+    ) -> None:
         """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
         self._accounts = accounts
+        self.sizes = sizes
         self.disk = as_headroom_disk(disk)
         self.failed_reads = []
         self._alarms = 0
@@ -237,7 +243,7 @@ class LocalLogs(Logs):
 
         self._repair_metadata_log()
         file, cipher = open_standalone_meta_log(self.disk, self._keys)  # A repaired log may still need the current key.
-        log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher)
+        log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher, self.sizes)
         if log.torn_bytes:
             text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
             self._lines.append(LogLine(Level.WARN, text))
@@ -264,7 +270,8 @@ class LocalLogs(Logs):
         if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
             from refjs.core.replica.metadata_repair import MetadataRepair
 
-            self._lines += MetadataRepair(disk, keys, log, self._accounts, self._server_name).repair_log_if_damaged()
+            repair = MetadataRepair(disk, keys, log, self._accounts, self._server_name, self.sizes)
+            self._lines += repair.repair_log_if_damaged()
 
     def open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
@@ -273,20 +280,19 @@ class LocalLogs(Logs):
         from refjs.core.replica.stream_files import StreamFiles
         from refjs.core.storage.log import ClosedLog, LocalLog
 
+        empty = Replica(config, assignment.timestamp, profile, None, self.sizes)
         # Replaying the creation of a deleted stream would write new files.
         if config.storage is StorageKind.MEMORY or assignment.group in self._deleted:
-            return LocalLog(), Replica(config, assignment.timestamp, profile)
+            return LocalLog(), empty
         try:
-            files = StreamFiles(self.disk, self._keys, assignment, self._known.get(assignment.group))
+            files = StreamFiles(self.disk, self._keys, assignment, self._known.get(assignment.group), self.sizes)
             log = files.open(config, profile, self._encrypted_groups)
         except Unreadable as failure:
-            return build_unreadable_log(str(failure)), Replica(config, assignment.timestamp, profile)
+            return build_unreadable_log(str(failure)), empty
         except (NotAllowed, WrongKey, LostBodyError, CorruptData) as error:
             self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
             hidden = isinstance(error, NotAllowed)
-            return ClosedLog(stream_open_error_text(error), hidden=hidden), Replica(
-                config, assignment.timestamp, profile
-            )
+            return ClosedLog(stream_open_error_text(error), hidden=hidden), empty
         self._lines += log.lines
         log.touched = self._touched
         if not log.is_new:

@@ -11,6 +11,7 @@ from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.lazy_dataclass import dataclass
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MINUTE, Nanos
 
@@ -69,3 +70,5 @@ class BrokerOptions:
     leaf: LeafOptions = field(default_factory=LeafOptions)
     turn: TurnLimits = field(default_factory=TurnLimits)
     """How much work one turn may do before the other clients are served (docs/decisions/0030)."""
+    sizes: Sizes = field(default_factory=Sizes)
+    """The sizes of pages, caches, segments and steps. Only tests change them."""

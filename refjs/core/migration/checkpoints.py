@@ -16,7 +16,7 @@ from refjs.core.storage.codec import Reader, Writer
 from refjs.core.storage.records import UNSALTED, salt_for_file
 from refjs.core.storage.segment_usage import EVERYTHING, NOTHING
 from refjs.core.storage.segments import Segments
-from refjs.core.stream.message_index import ROWS, VERSION, MessageIndex
+from refjs.core.stream.message_index import VERSION, MessageIndex
 from refjs.core.stream.snapshot import read_stream_head
 from refjs.core.types.profile import Profile
 
@@ -90,10 +90,10 @@ def _measure_page(index: MessageIndex, page: list[int]) -> tuple[list[int], int]
     """
     number, count, location, twin, size, _, highest = page
     try:
-        index.get(number * ROWS)
+        index.get(number * index.page_rows)
     except DamagedPage:
         return [number, 0, location, twin, size, 0, highest], 0
-    rows = index.loaded_rows_from(number * ROWS, ROWS)
+    rows = index.loaded_rows_from(number * index.page_rows, index.page_rows)
     segments = {row[4] >> SEGMENT_SHIFT for row in rows if row[0]} - {0}
     absent = sum([1 << at for at, row in enumerate(rows) if not row[0]])
     return [number, count, location, twin, size, min(segments, default=0), max(segments, default=0)], absent

@@ -39,6 +39,7 @@ from refjs.core.storage.compressed_disk import CompressedDisk
 from refjs.core.storage.disk import Disk, DiskError, Unreadable
 from refjs.core.storage.write_ahead_log import Recovery, Wal
 from refjs.core.types.digits import U64_MAX
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.units import ServerId
 
 NOBODY: Final = ServerId("")
@@ -52,11 +53,6 @@ UNTIL_CAUGHT_UP: Final = U64_MAX - 1
 """The value of ``HardState.fence`` while a server that started with an empty log is still catching up."""
 _VERSION: Final = 1
 _CHECKSUM_SIZE: Final = 4
-_HARD_STATES_MAX: Final = 4096
-"""The maximum size in bytes of a file that stores the term and the vote.
-
-If an append would exceed the size limit, the file is rewritten with only the latest record.
-"""
 _FLIPS_MAX: Final = 8
 """The maximum number of differing bits for which two damaged copies of the hard state are repaired.
 
@@ -251,12 +247,19 @@ class DiskStore(Store):
     """
 
     def __init__(
-        self, disk: Disk, name: str, position: tuple[str, Cipher | None] | None = None, *, state_elsewhere: bool = False
+        self,
+        disk: Disk,
+        name: str,
+        position: tuple[str, Cipher | None] | None = None,
+        *,
+        state_elsewhere: bool = False,
+        sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
         self._disk = disk
+        self._hard_states_max = sizes.disk_block_bytes
         self.wal = Wal(disk, *(position or (f"{name}/log", None)))
         self._hard_states = (f"{name}/ballot.a", f"{name}/ballot.b")
-        self._hard_states_size = _HARD_STATES_MAX
+        self._hard_states_size = self._hard_states_max
         """The size in bytes of each of the two files that store the term and the vote.
 
         If the two files differ or are missing, the size is set to the maximum so that the next save rewrites both
@@ -265,7 +268,7 @@ class DiskStore(Store):
         self._is_new_group = False
         """Whether the hard state files start with the ``_NEW_GROUP`` marker."""
         self._was_damaged = False
-        self.files = CompressedDisk(disk, position[1] if position else None)
+        self.files = CompressedDisk(disk, position[1] if position else None, sizes)
         """The view of the disk through which the old log files are read, which may have been compressed."""
         self._past = CompactedLog(self.files, f"{name}/past")
         self._state_elsewhere = state_elsewhere
@@ -317,7 +320,7 @@ class DiskStore(Store):
         whole = max(end for _, end in lasts)
         if known and (repaired := _repair_hard_state(contents[0][whole:], contents[1][whole:])) is not None:
             known.append(repaired)
-        self._hard_states_size = len(contents[0]) if known and contents[0] == contents[1] else _HARD_STATES_MAX
+        self._hard_states_size = len(contents[0]) if known and contents[0] == contents[1] else self._hard_states_max
         empty = not found.entries and found.snapshot is None and not found.damage
         found.hard_state = max(known, key=_hard_state_recency_key) if known else HardState()
         found.hard_state_lost = not known and (any(contents) or not empty)
@@ -346,7 +349,7 @@ class DiskStore(Store):
     def save_hard_state(self, hard_state: HardState) -> None:
         data = _encode_hard_state(hard_state)
         outgrown = self._is_new_group and (self.wal.next_index > 1 or hard_state.fence != 0)
-        begins_anew = outgrown or self._hard_states_size + len(data) > _HARD_STATES_MAX
+        begins_anew = outgrown or self._hard_states_size + len(data) > self._hard_states_max
         self._is_new_group = self._is_new_group and not outgrown
         if begins_anew and self._is_new_group:
             data = _encode_hard_state(_NEW_GROUP) + data

@@ -52,7 +52,7 @@ def create_consumer(replica: Replica, entry: CreateConsumer) -> Steps[ConsumerMa
         config = decode_consumer_config(entry.config)
         start = yield from find_start(replica.stream, config, entry.timestamp)
         consumer = Consumer(entry.name, config, entry.timestamp, Start(start.seq, start.num_pending, start.first[:1]))
-        yield from _set_last_per_subject(consumer, start.first)
+        yield from _set_last_per_subject(consumer, start.first, replica.stream.store.sizes.chunk)
         replica.consumers[entry.name] = consumer
         replica.index_consumer(consumer)
     else:
@@ -74,7 +74,7 @@ def reconfigure_consumer(replica: Replica, consumer: Consumer, entry: Reconfigur
             if (message := stream.store.get(seq)) is not None and consumer.wants(message.subject):
                 first.append(seq)
             yield 1
-        yield from _set_last_per_subject(consumer, first)
+        yield from _set_last_per_subject(consumer, first, replica.stream.store.sizes.chunk)
         yield from recount_pending(replica, consumer)
         yield from replica.track_unacked_outside_filters(consumer)
         yield from _release_messages(replica, kept)
@@ -87,7 +87,7 @@ def reset_consumer(replica: Replica, consumer: Consumer, entry: Reset) -> Steps[
     kept = yield from retention.list_kept_for_consumer(replica.stream, consumer)
     applied = consumer.apply(entry)
     if entry.to_latest and (latest := (yield from list_last_per_subject(store, consumer.filters, consumer.next_seq))):
-        yield from _set_last_per_subject(consumer, latest)
+        yield from _set_last_per_subject(consumer, latest, replica.stream.store.sizes.chunk)
         consumer.next_seq = store.last_seq + 1
     yield from recount_pending(replica, consumer)
     replica.strayed.pop(consumer.name, None)
@@ -115,9 +115,9 @@ def recount_pending(replica: Replica, consumer: Consumer) -> Steps[None]:
     consumer.num_pending = len(consumer.first) + count
 
 
-def _set_last_per_subject(consumer: Consumer, seqs: list[Seq]) -> Steps[None]:
+def _set_last_per_subject(consumer: Consumer, seqs: list[Seq], chunk_size: int) -> Steps[None]:
     consumer.first = OrderedDict()
-    for chunk in split_into_chunks(seqs):
+    for chunk in split_into_chunks(seqs, chunk_size):
         consumer.first.update(dict.fromkeys(chunk))
         yield 2
 

@@ -97,7 +97,7 @@ class Replay:
         may_be_raised = is_restore or self._revision > 1 or last_seq < stream.store.last_seq
         if not replica.revision and not len(stream.store) and may_be_raised:
             config = replace(stream.config, first_seq=0)
-            replica.stream = Stream(config, stream.created, stream.profile, stream.store.body_store)
+            replica.stream = Stream(config, stream.created, stream.profile, stream.store.body_store, replica.sizes)
         replica.stream.lose(last_seq)
 
     def apply_entry(self, entry: GroupEntry, last_seq: Seq | None) -> None:

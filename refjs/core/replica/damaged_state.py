@@ -9,6 +9,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.storage.codec import CorruptData, Reader
 from refjs.core.stream.lost_totals import UNKNOWN_SUBJECT
 from refjs.core.stream.snapshot import read_truncated_stream
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import Seq
 
@@ -45,7 +46,9 @@ def format_ranges(seqs: list[Seq]) -> str:
     return ", ".join(shown) + (f", and others up to {seqs[-1]}" if len(ranges) > _RANGES_MAX else "")
 
 
-def rebuild_from_truncated_snapshot(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replica, str]:
+def rebuild_from_truncated_snapshot(
+    data: bytes, entries: list[bytes], profile: Profile, sizes: Sizes = DEFAULT_SIZES
+) -> tuple[Replica, str]:
     """Rebuild a replica from the truncated snapshot ``data`` and the log ``entries`` that follow the snapshot.
 
     Return the replica and a description of the loss. Consumers are stored at the end of a snapshot, so a truncated
@@ -54,11 +57,11 @@ def rebuild_from_truncated_snapshot(data: bytes, entries: list[bytes], profile: 
     """
     reader = Reader(data)
     revision, restoring = reader.u64(), reader.read_bool()
-    stream, lost = read_truncated_stream(reader, profile)
+    stream, lost = read_truncated_stream(reader, profile, sizes)
     last = stream.store.last_seq
     if stream.config.allow_msg_counter and lost <= last:
         stream.lost_totals.add(UNKNOWN_SUBJECT, last)
-    replica = Replica(stream.config, stream.created, profile)
+    replica = Replica(stream.config, stream.created, profile, None, sizes)
     replica.revision, replica.restoring, replica.stream = revision, restoring, stream
     codec = GroupCodec()
     for entry in entries:

@@ -98,4 +98,4 @@ def _find_live_record_offsets(store: MessageStore, bodies: StreamBodies, number:
         offsets.update([(offset_in_file(location, begin), None) for location, _ in copies])
         if bodies.is_fully_counted(number, sizes + [size for _, size in copies]):
             break
-    return (yield from sort_in_steps(list(offsets)))
+    return (yield from sort_in_steps(list(offsets), store.sizes))

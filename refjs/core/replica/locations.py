@@ -13,6 +13,7 @@ from refjs.core.storage.codec import encode_varint, zigzag_encode
 from refjs.core.storage.log_segments import ENTRY_MAX, IN_ENTRY
 from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import Publish
+from refjs.core.types.internal_sizes import Sizes
 
 _TAG: Final = 1
 """The size of the number that identifies the kind of an entry."""
@@ -22,12 +23,12 @@ _OVERHEAD: Final = 20
 """An upper bound on the size of an encoded plain publish, excluding its subject and body."""
 
 
-def publish_batch_boundaries(messages: list[Publish]) -> list[int]:
+def publish_batch_boundaries(messages: list[Publish], sizes: Sizes) -> list[int]:
     """Split plain publishes into rows whose bodies can all be referenced. Return the end position of each row."""
-    ends, size = list[int](), 0
+    ends, size, most = list[int](), 0, min(_ROW_MAX, sizes.write_bytes)
     for at, message in enumerate(messages):
         head = len(message.subject) + _OVERHEAD
-        if size and (size + head > _ROW_MAX or len(message.body) > _ROW_MAX):
+        if size and (size + head > most or len(message.body) > most):
             ends.append(at)
             size = 0
         size += head + len(message.body)

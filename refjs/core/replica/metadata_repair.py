@@ -38,6 +38,7 @@ from refjs.core.storage.store_format import STANDALONE_META
 from refjs.core.storage.write_ahead_log import Wal
 from refjs.core.subject.interest import Interest
 from refjs.core.types.config import StorageKind
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.plain import decode_stream_config, encode_config
 from refjs.core.types.profile import DEFAULT
@@ -107,7 +108,10 @@ def check_encryption_keys(disk: Disk, keys: Keyring) -> None:
 class MetadataRepair:
     """One repair of the metadata log. ``accounts`` names the configured accounts."""
 
-    def __init__(self, disk: Disk, keys: Keyring, log: SalvagedLog, accounts: Sequence[str], server: str) -> None:
+    def __init__(
+        self, disk: Disk, keys: Keyring, log: SalvagedLog, accounts: Sequence[str], server: str, sizes: Sizes
+    ) -> None:
+        self._sizes = sizes
         self._disk = disk
         self._keys = keys
         self._log = log
@@ -246,7 +250,7 @@ class MetadataRepair:
         group, _, key = directory.partition("~")
         if key != self._keys.current and key not in self._keys.former:
             raise _UnknownStreamError("it is encrypted with a key that is not configured")
-        segments = Segments(ReadOnlyDisk(self._disk), _STREAMS + directory, self._keys.cipher(key, group))
+        segments = Segments(ReadOnlyDisk(self._disk), _STREAMS + directory, self._keys.cipher(key, group), self._sizes)
         try:
             latest, created, has_holes = _read_latest_stream_config(segments)
         except (CorruptData, LostBodyError, WrongKey, NotAllowed, Unreadable) as error:

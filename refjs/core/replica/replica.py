@@ -82,11 +82,12 @@ from refjs.core.stream.stream import Stream
 from refjs.core.subject.grammar import has_no_empty_tokens, is_subset, is_valid_pattern
 from refjs.core.subject.interest import Interest
 from refjs.core.types.config import Retention, StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rule_set import RULES_7, RULES_8, RULES_11
-from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_into_chunks
+from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
@@ -106,10 +107,17 @@ class Replica:
     """One replica's state of a stream and its consumers."""
 
     def __init__(
-        self, config: StreamConfig, created: Nanos, profile: Profile, body_store: BodyStore | None = None
+        self,
+        config: StreamConfig,
+        created: Nanos,
+        profile: Profile,
+        body_store: BodyStore | None = None,
+        sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
         self.profile = profile
-        self.stream = Stream(config, created, profile, body_store)
+        self.stream = Stream(config, created, profile, body_store, sizes)
+        self.sizes = self.stream.store.sizes
+        self._chunk = self.sizes.chunk
         self.revision = 0
         """The revision of the stream's configuration that this replica has applied, or 0 before the stream is created.
         """
@@ -385,9 +393,9 @@ class Replica:
         removed = self.stream.take_removed_messages()
         removed.reverse()  # Each message is freed when it has been reported.
         while removed:
-            self._notify_consumers_of_removals(removed[: -CHUNK - 1 : -1], purged=purged)
-            del removed[-CHUNK:]
-            yield CHUNK // 2 if self.consumers else 1
+            self._notify_consumers_of_removals(removed[: -self._chunk - 1 : -1], purged=purged)
+            del removed[-self._chunk :]
+            yield self._chunk // 2 if self.consumers else 1
         yield from self.stream.expiry.drop_removed_ttls()
 
     def _notify_consumers_of_removals(self, removed: list[StoredMessage], *, purged: bool = False) -> None:
@@ -414,11 +422,11 @@ class Replica:
         stream, consumers = self.stream, self.consumers.values()
         delivered, known = dict[Seq, None](), list[StoredMessage]()
         for consumer in consumers:
-            for chunk in split_into_chunks(consumer.unacked_seqs()):
+            for chunk in split_into_chunks(consumer.unacked_seqs(), self._chunk):
                 delivered.update(dict.fromkeys(chunk))
                 yield 1
             yield 1
-        for seq in (yield from sort_in_steps(list(delivered))):
+        for seq in (yield from sort_in_steps(list(delivered), self.sizes)):
             if (message := stream.store.get(seq)) is not None:
                 known.append(message)
             yield 1
@@ -470,7 +478,7 @@ class Replica:
         stream = self.stream
         is_empty = len(stream.store) == 0 and stream.store.last_seq == max(stream.config.first_seq - 1, 0)
         if is_empty and not self.revision and not self.consumers and config != stream.config:
-            self.stream = Stream(config, stream.created, self.profile, stream.store.body_store)
+            self.stream = Stream(config, stream.created, self.profile, stream.store.body_store, self.sizes)
             self.stream.has_lost_store = stream.has_lost_store
             if stream.store.first_seq and not stream.config.first_seq and not config.first_seq:
                 self.stream.store.pass_over(1)  # An empty backup has been restored, which starts at sequence 1.
@@ -553,7 +561,7 @@ class Replica:
         end = max(entry.end, 1)
         for messages in walk_messages(store, entry.start, end, lambda each: unwanted or bool(interested(each))):
             retention.remove_acked(self.stream, messages, interested)
-            yield CHUNK
+            yield self._chunk
         yield from self.report_removals()
         return Removed(before - len(store))
 
@@ -565,7 +573,7 @@ class Replica:
             return Unfinished(consumer_changes.reconfigure_consumer(self, consumer, change))
         if isinstance(change, Reset):
             return Unfinished(consumer_changes.reset_consumer(self, consumer, change))
-        if isinstance(change, (Acknowledge, Terminate)) and consumer.may_ack_many():
+        if isinstance(change, (Acknowledge, Terminate)) and consumer.may_ack_many(self._chunk):
             return Unfinished(self._acknowledge_many(consumer, change))
         applied = consumer.apply(self._still_there(change))
         if applied.removed:
@@ -662,11 +670,13 @@ class Replica:
         return reader.u64()
 
     @classmethod
-    def restore(cls, data: bytes, profile: Profile, body_store: BodyStore | None = None) -> Replica:
+    def restore(
+        cls, data: bytes, profile: Profile, body_store: BodyStore | None = None, sizes: Sizes = DEFAULT_SIZES
+    ) -> Replica:
         """Build a replica from the snapshot ``data``, and keep its messages in ``body_store``."""
         reader = Reader(data)
         revision, restoring = reader.u64(), reader.read_bool()
-        return cls._of(revision, read_stream(reader, profile, body_store), reader, restoring=restoring)
+        return cls._of(revision, read_stream(reader, profile, body_store, sizes), reader, restoring=restoring)
 
     def index(self) -> bytes:
         """Return a checkpoint of the replica that holds the disk locations of messages instead of their bodies.
@@ -724,7 +734,7 @@ class Replica:
     def _write_rest(self, writer: Writer) -> Steps[None]:
         writer.u64(len(self.consumers))
         for name in sorted(self.consumers):
-            yield from write_consumer_in_steps(writer, self.consumers[name])
+            yield from write_consumer_in_steps(writer, self.consumers[name], self.sizes)
         self.positions.encode_into(writer)
         if self.begun or self.stream.lost_totals.seqs:  # Without this part, servers of format 10 can read the state.
             writer.write_blob_list(list(self.begun))
@@ -734,7 +744,7 @@ class Replica:
     @classmethod
     def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
         """Build a replica from ``stream``, reading its consumers and mirror or source positions from ``reader``."""
-        replica = cls(stream.config, stream.created, stream.profile)
+        replica = cls(stream.config, stream.created, stream.profile, None, stream.store.sizes)
         replica.revision = revision
         replica.restoring = restoring
         replica.stream = stream
@@ -757,7 +767,7 @@ class Replica:
 
     def fork(self) -> Replica:
         """Return an independent copy of the replica."""
-        return Replica.restore(self.snapshot(), self.profile)
+        return Replica.restore(self.snapshot(), self.profile, None, self.sizes)
 
     def check_invariants(self) -> None:
         """Assert the invariants of the stream and its consumers, and their consistency. The replica does not change."""

@@ -49,7 +49,7 @@ def list_kept_for_consumer(stream: Stream, consumer: Consumer) -> Steps[list[Seq
 
 def remove_unless_needed(stream: Stream, seqs: list[Seq], interested: Interested) -> Steps[None]:
     """Do what ``acknowledged`` does."""
-    for chunk in split_into_chunks(seqs):
+    for chunk in split_into_chunks(seqs, stream.store.sizes.chunk):
         acknowledged(stream, chunk, interested)
         yield len(chunk)
 

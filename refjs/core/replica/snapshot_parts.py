@@ -22,7 +22,6 @@ from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.storage.disk import Unreadable
 from refjs.core.stream import compaction, paging
-from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.paging import encode_subjects
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
@@ -76,7 +75,7 @@ class SnapshotSource:
         writer.u64s([self._first_seq, self._last_seq])
         if position.seq <= position.held:
             pages = self._pages.presence_bitmaps(position.seq, position.held + 1, _PAGES_MAX)
-            writer.u64(position.held + 1 if len(pages) < _PAGES_MAX else (max(pages) + 1) * ROWS)
+            writer.u64(position.held + 1 if len(pages) < _PAGES_MAX else (max(pages) + 1) * self._pages.page_rows)
             writer.u64s(list(pages))
             writer.write_blob_list([bits.to_bytes((bits.bit_length() + 7) // 8, "little") for bits in pages.values()])
         elif position.seq <= self._last_seq:
@@ -160,12 +159,12 @@ class SnapshotBuilder:
         paging.spill_to_disk(store)
         for number, mine in pages.presence_bitmaps(start, end, len(store)).items():
             if left <= 0:
-                end = number * ROWS
+                end = number * pages.page_rows
                 break
             absent = mine & ~int.from_bytes(theirs.get(number, b""), "little")
             for bit in range(absent.bit_length()):
                 if absent >> bit & 1:
-                    message, left = store.get_existing_message(number * ROWS + bit), left - 1
+                    message, left = store.get_existing_message(number * pages.page_rows + bit), left - 1
                     mark_for_erasure(
                         self._bodies, message
                     )  # The leader does not say which removals were secure deletes.

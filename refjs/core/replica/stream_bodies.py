@@ -44,6 +44,7 @@ class StreamBodies(BodyStore):
 
     def __init__(self, segments: Segments) -> None:
         self.segments = segments
+        self.sizes = segments.sizes
         self._codec = GroupCodec()
 
     @property

@@ -16,6 +16,7 @@ from refjs.core.replica.stream_log import StreamLog
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, Unreadable
 from refjs.core.types.config import StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.profile import Profile
 
 UNFINISHED: Final = "unfinished"
@@ -33,11 +34,19 @@ def encrypted_groups(disk: Disk) -> Container[str]:
 class StreamFiles:
     """The directories of one stream. ``latest`` is its assignment after the updates that follow ``assignment``."""
 
-    def __init__(self, disk: Disk, keys: Keyring, assignment: AssignStream, latest: AssignStream | None = None) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        keys: Keyring,
+        assignment: AssignStream,
+        latest: AssignStream | None = None,
+        sizes: Sizes = DEFAULT_SIZES,
+    ) -> None:
         self._disk = disk
         self._keys = keys
         self._assignment = assignment
         self._latest = latest
+        self._sizes = sizes
         self._called = assignment.log_label
 
     def open(self, config: StreamConfig, profile: Profile, encrypted: Callable[[], Container[str]]) -> StreamLog:
@@ -90,7 +99,7 @@ class StreamFiles:
 
     def _open_log(self, key: str) -> StreamLog:
         cipher = self._keys.cipher(key, self._assignment.group)
-        return StreamLog(self._disk, self._directory_for_key(key), self._called, cipher)
+        return StreamLog(self._disk, self._directory_for_key(key), self._called, cipher, self._sizes)
 
     def _copy_from_old_key(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
         """Copy the stream from the directory of a previous key, or from its unencrypted directory."""

@@ -47,6 +47,7 @@ from refjs.core.stream import compaction, paging
 from refjs.core.stream.copied import Copied, PassOver
 from refjs.core.stream.entries import Expire, Fire, MessageLost, Publish, Purge
 from refjs.core.types.config import Compression, PersistMode, StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
@@ -55,23 +56,7 @@ from refjs.core.types.rule_set import LATEST_RULES
 from refjs.core.types.steps import WHOLE_TURN, Steps, finish
 from refjs.core.types.units import Nanos, Seq
 
-SEGMENT_MIN: Final = 3 << 20
-"""The minimum size in bytes that a segment file reaches before a new segment is started.
-
-Smaller segments would cause too many fsyncs. A restart replays about one segment, which is larger than ``SEGMENT_MIN``
-only if the checkpoint or the stream is large.
-"""
-_PAGES: Final = 8
-"""The number of index pages that are written in one event loop turn."""
 _POSTPONED_MAX: Final = 16
-_MOVED_MIN: Final = 48
-_MOVED_MAX: Final = 256
-"""The lower and upper bounds on the number of messages that compaction moves in one event loop turn.
-
-Within the two bounds, compaction moves one old message for each new log entry.
-"""
-_CHECKPOINTS: Final = 4
-"""A segment file grows to ``_CHECKPOINTS`` times the size of its checkpoint, which keeps checkpoint costs low."""
 _WASTED: Final = 3
 """The amount of unused disk space that a stream tolerates, measured in full segments.
 
@@ -117,6 +102,7 @@ class StreamLog(Log[GroupEntry]):
         "_reclaimer",
         "_segment_min",
         "_segments",
+        "_sizes",
         "_sparse",
         "_states_due",
         "_syncing",
@@ -130,18 +116,21 @@ class StreamLog(Log[GroupEntry]):
         "touched",
     )
 
-    def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:  # noqa: PLR0915
+    def __init__(  # noqa: PLR0915
+        self, disk: Disk, directory: str, called: str, cipher: Cipher | None, sizes: Sizes = DEFAULT_SIZES
+    ) -> None:
         """Create the log object. The caller must call ``open`` before using the log."""
         self.replica: Replica
         self.lines: list[LogLine] = []
         self.touched: list[StreamLog] = []
         """The shared list of stream logs that need a flush. Each log appears in the list at most once."""
         self._called = called
+        self._sizes = sizes
         self.is_new = True
         """Whether the stream had no data on disk when the log was opened."""
         self._headroom = as_headroom_disk(disk)
         self._reclaimer: Reclaimer | None = None
-        self._segments = Segments(self._headroom.disk_for_writes, directory, cipher)
+        self._segments = Segments(self._headroom.disk_for_writes, directory, cipher, sizes)
         self.body_store = StreamBodies(self._segments)
         self._codec = GroupCodec()
         self._committed: list[tuple[int, GroupEntry]] = []
@@ -160,7 +149,7 @@ class StreamLog(Log[GroupEntry]):
         self._needs_fsync = False
         """Whether the next flush must ask for an fsync, after which old segments are deleted."""
         self._checkpoint_size = 0
-        self._segment_min = SEGMENT_MIN
+        self._segment_min = sizes.segment_bytes
         self._overhead = 0
         """The size of the newest segment's header, usage counts and second copies of index pages."""
         self._checkpoint_index = 1
@@ -366,8 +355,9 @@ class StreamLog(Log[GroupEntry]):
         # segment.
         is_moving = self._states_due > 0 or self._flushed_to == self._checkpoint_index
         size_max = self._max_segment_size() * (2 if is_moving else 1)
-        if self._sparse:
-            self._compact_segment(min(max(entries, _MOVED_MIN), _MOVED_MAX))
+        if self._sparse:  # Within two bounds, compaction moves one old message for each new log entry.
+            most = self._sizes.moved_messages
+            self._compact_segment(min(max(entries, 3 * most // 16, 2), most))
         self.write()
         if self.replica.is_emptied:
             self.replica.is_emptied = False
@@ -380,7 +370,7 @@ class StreamLog(Log[GroupEntry]):
         if is_compressing:
             self.body_store.compress_next_part()
         # This cheap test is usually false, which avoids a call to ``_plan_reclaim_if_wasteful``.
-        may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
+        may_waste = self._states_due or self._segments.usage.released > self._sizes.segment_bytes
         if not (may_waste and self._plan_reclaim_if_wasteful()):
             return is_compressing
         self._run_space_reclaim_step()
@@ -443,7 +433,7 @@ class StreamLog(Log[GroupEntry]):
 
     def _max_segment_size(self) -> int:
         usual = min(self._segment_min, self._headroom.file_max)
-        return max(usual, _CHECKPOINTS * self._checkpoint_size) + self._overhead
+        return max(usual, self._sizes.segment_checkpoints * self._checkpoint_size) + self._overhead
 
     def _plan_reclaim_if_wasteful(self) -> bool:
         """Return whether there is unused disk space that should be reclaimed."""
@@ -457,7 +447,7 @@ class StreamLog(Log[GroupEntry]):
         if not self._sparse and self._to_empty:
             self._sparse, self._emptied_to = self._to_empty.pop(), 0
         if self._sparse:
-            self._compact_segment(_MOVED_MAX)
+            self._compact_segment(self._sizes.moved_messages)
             self.write()
         # Recovery can tell that a checkpoint has outlived its data only if the checkpoint before it is durable.
         elif self._durable == self._segments.number and not self._write_pages_before_checkpoint():
@@ -497,7 +487,7 @@ class StreamLog(Log[GroupEntry]):
 
     def _write_pages_before_checkpoint(self) -> bool:
         """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
-        if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
+        if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store):
             self._postponed += 1
             return True
         self._postponed = 0
@@ -565,7 +555,7 @@ class StreamLog(Log[GroupEntry]):
         checkpoint = self.replica.index()
         self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
         self._checkpoint_size = len(checkpoint)
-        self._segment_min = max(SEGMENT_MIN, scale_segment_size(stream.store.bytes))
+        self._segment_min = max(self._sizes.segment_bytes, scale_segment_size(stream.store.bytes))
         self._headroom.reserve_for_checkpoint(len(checkpoint))
         segments.roll_segment(checkpoint, most=most)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)

@@ -8,6 +8,7 @@ from struct import Struct
 from typing import Final, NamedTuple, final
 
 from refjs.core.storage.disk import Unreadable
+from refjs.core.types.internal_sizes import Sizes
 
 SEGMENT_SHIFT: Final = 40
 """The number of low bits of a disk location that hold the offset within a segment file.
@@ -59,6 +60,8 @@ class BodyStore(ABC):
     A blob's location is never 0, and is never reused while the blob is in use.
     """
 
+    sizes: Sizes
+    """The sizes with which the files are written. The messages in the files are indexed with the same sizes."""
     is_strict: bool = False
     """Whether a message that the disk has lost stops the stream instead of being skipped.
 

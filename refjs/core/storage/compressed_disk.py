@@ -34,14 +34,11 @@ from refjs.core.storage.records import (
     salt_for_file,
 )
 from refjs.core.storage.write_ahead_log import RECORD
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 
 SUFFIX: Final = "z"
 CONTEXT: Final = Struct("<QQ")
 """The associated data of an encrypted record in a segment: the segment's number and the record's offset."""
-_BLOCK: Final = 32 << 10
-_STEP: Final = 256 << 10
-"""The number of bytes to compress in one step, which takes a few milliseconds."""
-_CACHED_MAX: Final = 4
 _LEVEL: Final = 1
 _STORED: Final = 0
 _DEFLATE: Final = 1
@@ -99,9 +96,13 @@ class Compression:
 class CompressedDisk:
     """A ``Disk`` on top of ``disk``. A compressed file is found only after ``list`` has returned its name."""
 
-    def __init__(self, disk: Disk, cipher: Cipher | None) -> None:
+    def __init__(self, disk: Disk, cipher: Cipher | None, sizes: Sizes = DEFAULT_SIZES) -> None:
         self._disk = disk
         self._cipher = cipher
+        self._block = sizes.compressed_block_bytes
+        self._step = max(sizes.write_bytes // 4, 2 * self._block)
+        """The number of bytes to compress in one step, which takes a few milliseconds."""
+        self._cached_max = max(sizes.cached_pages // 16, 1)
         self._tables: dict[str, _Table | None] = {}
         """The compressed files, each with its table if the table has been read."""
         self._cached: dict[tuple[str, int], bytes] = {}
@@ -147,18 +148,18 @@ class CompressedDisk:
             self._disk.remove(job.name + SUFFIX)
 
     def _compress_bytes_before_records(self, job: Compression, at: int) -> None:
-        size = min(_STEP, job.begin - at)
+        size = min(self._step, job.begin - at)
         data = self._disk.read_part(job.name, at, size)
         if len(data) < size:
             raise CorruptData(f"{job.name} ends at byte {at + len(data)}")
-        for begin in range(0, size, _BLOCK):
-            piece = data[begin : begin + _BLOCK]
+        for begin in range(0, size, self._block):
+            piece = data[begin : begin + self._block]
             self._compress_and_add_block(job, [_NOT_A_RECORD], [piece], at + begin + len(piece), _DEFLATE)
 
     def _compress_next_records(self, job: Compression, base: int) -> None:
         salt = salt_at_offset(job.salt, base)
         first_size = parse_data_length(self._disk.read_part(job.name, base, FRAME_SIZE), salt) + OVERHEAD
-        data = self._disk.read_part(job.name, base, min(max(_STEP, first_size), job.size - base))
+        data = self._disk.read_part(job.name, base, min(max(self._step, first_size), job.size - base))
         tags, pieces, begin, at = list[int](), list[bytes](), 0, 0
         while (found := parse_record(data, at, len(data), salt)).size >= 0 and not found.problem:
             end = at + found.size + OVERHEAD
@@ -169,7 +170,7 @@ class CompressedDisk:
                 except WrongKey:  # An erased record is not encrypted.
                     tag, piece = _NOT_A_RECORD, data[at:end]
             is_apart = tag == 1 and piece.startswith(job.apart)
-            if tags and (is_apart or max(at - begin, end - at) >= _BLOCK):
+            if tags and (is_apart or max(at - begin, end - at) >= self._block):
                 self._compress_and_add_block(job, tags, pieces, base + at, _DEFLATE)
                 tags, pieces, begin = [], [], at
             if is_apart:
@@ -250,7 +251,7 @@ class CompressedDisk:
                 data = b""
             if len(data) != size:
                 data = _LOST * size
-            if len(self._cached) >= _CACHED_MAX:
+            if len(self._cached) >= self._cached_max:
                 del self._cached[next(iter(self._cached))]
             self._cached[name, block] = data
         return data

@@ -16,12 +16,11 @@ from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.records import Damage
 from refjs.core.storage.write_ahead_log import Wal
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, finish
 
 E = TypeVar("E")
-_LONG: Final = 1 << 20
-"""The size in bytes below which a log is never compacted, however small its snapshot would be."""
 TIMED_CHECKPOINT_MAX: Final = 1 << 20
 """A larger checkpoint would delay clients, so only the size of the log or a shutdown causes the next one."""
 
@@ -191,9 +190,10 @@ class DurableLog(Log[E]):
     ``DiskError``.
     """
 
-    def __init__(self, disk: Disk, wal: Wal, codec: Codec[E]) -> None:
+    def __init__(self, disk: Disk, wal: Wal, codec: Codec[E], sizes: Sizes) -> None:
         """Wrap a ``wal`` that has already been recovered. Callers normally use ``open`` instead."""
         self._is_compaction_due = False
+        self._long = sizes.metadata_log_bytes
         self._disk = disk
         self._wal = wal
         self._codec = codec
@@ -206,12 +206,12 @@ class DurableLog(Log[E]):
 
     @classmethod
     def open(
-        cls, disk: Disk, name: str, codec: Codec[E], cipher: Cipher | None = None
+        cls, disk: Disk, name: str, codec: Codec[E], cipher: Cipher | None = None, sizes: Sizes = DEFAULT_SIZES
     ) -> tuple[DurableLog[E], list[tuple[int, E]]]:
         """Open the log in the file ``name``. Return the log and the (index, entry) pairs after its snapshot."""
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
-        log = DurableLog(disk, wal, codec)
+        log = DurableLog(disk, wal, codec, sizes)
         log.torn_bytes, log.snapshot, log.repaired = recovery.torn_bytes, recovery.checkpoint, recovery.repaired
         entries: list[tuple[int, E]] = []
         for number, data in enumerate(recovery.records):
@@ -249,7 +249,7 @@ class DurableLog(Log[E]):
         return self.damage is None
 
     def needs_compaction(self) -> bool:
-        return self.damage is None and (self._is_compaction_due or self._wal.size > _LONG + 2 * len(self.snapshot))
+        return self.damage is None and (self._is_compaction_due or self._wal.size > self._long + 2 * len(self.snapshot))
 
     def request_compaction(self) -> None:
         self._is_compaction_due = True

@@ -19,6 +19,7 @@ from refjs.core.storage.disk import Disk
 from refjs.core.storage.read_cache import NO_END, ReadCache
 from refjs.core.storage.segment_usage import NOTHING, SegmentUsage
 from refjs.core.storage.write_ahead_log import RECORD, Wal
+from refjs.core.types.internal_sizes import Sizes
 
 IN_ENTRY: Final = 1 << (SEGMENT_SHIFT - 1)
 ENTRY_SHIFT: Final = 14
@@ -27,7 +28,6 @@ ENTRY_MAX: Final = 1 << ENTRY_SHIFT
 _RECORDS_MAX: Final = IN_ENTRY >> ENTRY_SHIFT
 """The exclusive upper bound on the offset of a record whose bodies can be referenced."""
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
-_CACHED_MAX: Final = 8
 _CACHED_SIZE: Final = 2 * ENTRY_MAX
 
 
@@ -46,7 +46,7 @@ def entry_location(record: int, begin: int) -> int:
 class LogSegments:
     """Reads entries and bodies from the current Raft log file and from the log files that have become segments."""
 
-    def __init__(self, disk: Disk, name: Callable[[int], str], cipher: Cipher | None) -> None:
+    def __init__(self, disk: Disk, name: Callable[[int], str], cipher: Cipher | None, sizes: Sizes) -> None:
         """Read from ``disk``. ``name`` maps a segment number to a file name."""
         self.number = 0
         """The segment number that is reserved for the current log file."""
@@ -59,7 +59,8 @@ class LogSegments:
         self._generation = 0
         self._end = 0
         """The end of the last referenced record. Raft may still replace the records after it."""
-        self._windows = ReadCache(disk, self._segment_file_name)
+        self._windows = ReadCache(disk, self._segment_file_name, sizes)
+        self._entries_max = max(sizes.cached_pages // 8, 1)
         self._entries: dict[tuple[int, int], bytes] = {}
         """The most recently read small entries, so that each entry is verified and decrypted only once."""
 
@@ -137,7 +138,7 @@ class LogSegments:
         except WrongKey as error:
             raise LostBodyError(f"{self._segment_file_name(number)}: {error}") from error
         if len(data) <= _CACHED_SIZE:
-            if len(self._entries) >= _CACHED_MAX:
+            if len(self._entries) >= self._entries_max:
                 del self._entries[next(iter(self._entries))]
             self._entries[number, at] = data
         return data

@@ -16,10 +16,8 @@ from refjs.core.storage.records import (
     read_intact_record,
     salt_at_offset,
 )
+from refjs.core.types.internal_sizes import Sizes
 
-_WINDOWS_MAX: Final = 8
-_NEAR: Final = 4 << 10
-_AHEAD: Final = 64 << 10
 NO_END: Final = 1 << 60
 
 
@@ -31,10 +29,13 @@ class ReadCache:
     the cache with ``clear_cache`` if any existing bytes of a file change.
     """
 
-    def __init__(self, disk: Disk, name: Callable[[int], str]) -> None:
+    def __init__(self, disk: Disk, name: Callable[[int], str], sizes: Sizes) -> None:
         """Create a cache that reads from ``disk``. ``name`` maps a file number to a file name."""
         self._disk = disk
         self._name = name
+        self._near = sizes.disk_block_bytes
+        self._ahead = 2 * sizes.compressed_block_bytes
+        self._windows_max = max(sizes.cached_pages // 8, 2)
         self._windows: list[tuple[int, int, bytes]] = []
 
     def clear_cache(self) -> None:
@@ -90,12 +91,12 @@ class ReadCache:
             file, begin, data = self._windows[0]
             if file == number and begin <= at and at + size <= begin + len(data):
                 return data, at - begin
-        ahead = _NEAR
+        ahead = self._near
         for index, (file, begin, data) in enumerate(self._windows):
             if file == number and begin <= at <= begin + len(data):
                 if at + size <= begin + len(data):
                     return data, at - begin
-                ahead = _AHEAD  # The access is sequential, so read further ahead.
+                ahead = self._ahead  # The access is sequential, so read further ahead.
                 del self._windows[index]
                 break
         try:
@@ -103,5 +104,5 @@ class ReadCache:
         except Unreadable:  # A bad sector may lie only in the bytes that are read ahead.
             data = self._disk.read_part(self._name(number), at, size)
         self._windows.insert(0, (number, at, data))
-        del self._windows[_WINDOWS_MAX:]
+        del self._windows[self._windows_max :]
         return data, 0

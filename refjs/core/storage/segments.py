@@ -54,6 +54,7 @@ from refjs.core.storage.records import (
 )
 from refjs.core.storage.segment_names import SegmentNames
 from refjs.core.storage.segment_usage import EVERYTHING, SegmentUsage
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 
 VERSION: Final = 3
 """The format version of a segment file. Earlier versions differ in the checkpoint, and have the same records."""
@@ -68,8 +69,6 @@ _CHECK: Final = Struct("<I")
 HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _SIZE: Final = Struct("<Q")
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
-_COMPRESSED_MIN: Final = 16 << 10
-"""The size in bytes below which compressing a segment would free too few disk blocks."""
 
 OldCheckpointReader: TypeAlias = Callable[["Segments", int, bytes], bytes | None]
 
@@ -123,7 +122,8 @@ class Segments:
     Every method may raise ``DiskError``, except for ``append`` and ``buffer_non_entry_record``, which only buffer data.
     """
 
-    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None = None) -> None:
+    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None = None, sizes: Sizes = DEFAULT_SIZES) -> None:
+        self.sizes = sizes
         self.usage = SegmentUsage()
         self.next_index = 1
         self.number = 0
@@ -132,7 +132,7 @@ class Segments:
         """The size of the segment that is being written, including buffered data."""
         self.salt = 0
         """The salt of the segment that is being written."""
-        self.disk = disk if isinstance(disk, CompressedDisk) else CompressedDisk(disk, cipher)
+        self.disk = disk if isinstance(disk, CompressedDisk) else CompressedDisk(disk, cipher, sizes)
         self.names = SegmentNames(directory)
         self._directory = directory
         self.former = 0
@@ -148,9 +148,9 @@ class Segments:
         """The rest of the newest segment's checkpoint, which ``write_checkpoint_part`` has yet to write."""
         self._file = ""
         """The file name of the segment that is being written."""
-        self._windows = ReadCache(self.disk, self.name)
+        self._windows = ReadCache(self.disk, self.name, sizes)
         self._salts: dict[int, int] = {}
-        self.logs = LogSegments(self.disk, self.name, cipher)
+        self.logs = LogSegments(self.disk, self.name, cipher, sizes)
         self._uncompressed: dict[int, None] = {}
         """The completed segments that may not be compressed yet, oldest first."""
 
@@ -641,7 +641,8 @@ class Segments:
     def _plan_compression(self, number: int, apart: bytes) -> Compression | None:
         """Return the job that compresses a segment, or None if the segment is not worth compressing."""
         name, size, layout = self.name(number), self.usage.size(number), self.usage.raft_log_offset_and_salt(number)
-        if size < _COMPRESSED_MIN or self.usage.is_unused(number) or self.disk.is_compressed(name):
+        is_small = size < self.sizes.compressed_block_bytes // 2  # Compression would free too few disk blocks.
+        if is_small or self.usage.is_unused(number) or self.disk.is_compressed(name):
             return None
         if layout[0]:
             return Compression(name, size, layout, 0, apart)

@@ -12,14 +12,11 @@ from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.segment_usage import SegmentUsage
 from refjs.core.stream.index_rebuild import body_label
-from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.steps import CHUNK, Steps
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Seq
 
-_PAGE_COST: Final = 16
-"""The cost of searching or rewriting one index page during compaction, expressed as a number of moved messages."""
 _BYTES_PER_MOVE: Final = 8 << 10
 """A large message counts as one more moved message for each of these bytes."""
 MOVE_WORK: Final = 2
@@ -52,12 +49,12 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
 
 
 def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) -> Seq:
-    pages = store.pages
+    pages, page_cost = store.pages, store.sizes.estimate_page_cost()
     assert pages is not None
     for number in pages.pages_referring_to_segment(segment, start):
         if most <= 0:
-            return max(number * ROWS, 1)
-        most -= _PAGE_COST
+            return max(number * pages.page_rows, 1)
+        most -= page_cost
         for seq in pages.page_seqs_in_segment(segment, number):
             if seq < start:
                 continue
@@ -66,13 +63,13 @@ def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) ->
             most -= 1 + store.get_existing_message(seq).size // _BYTES_PER_MOVE
             move_body_to_newest_segment(store, seq)
         pages.tighten_segment_bounds(number)
-    return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)
+    return 0 if pages.forget_segment(segment, max(most // page_cost, 1)) else max(pages.end, 1)
 
 
 def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> Steps[None]:
     """Empty the small segments, if there are enough of them."""
     for segment in usage.segments_to_merge():
-        start, most = 0, _PAGE_COST + CHUNK
+        start, most = 0, store.sizes.estimate_page_cost() + store.sizes.chunk
         while True:
             start = empty_segment(store, segment, start, most)
             yield most * MOVE_WORK

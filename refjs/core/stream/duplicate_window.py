@@ -14,7 +14,8 @@ from typing import Final, final
 
 from refjs.core.storage.codec import Reader, Writer, digest
 from refjs.core.stream.encoded_ids import EncodedIds, KnownIds
-from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
+from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
 
 _NEVER: Final[tuple[Nanos, Seq]] = (0, 0)
@@ -26,8 +27,9 @@ _CONCEALED: Final = b"\r\n"
 class DuplicateWindow:
     """The message IDs that were stored less than ``window`` nanoseconds ago."""
 
-    def __init__(self, window: Nanos) -> None:
+    def __init__(self, window: Nanos, sizes: Sizes = DEFAULT_SIZES) -> None:
         self.window = window
+        self._chunk = sizes.chunk
         self._known: KnownIds = {}
         self.ages: deque[bytes] = deque()
         """The message IDs, oldest first. A restore can leave them unsorted until ``_sort_by_timestamp`` runs."""
@@ -37,7 +39,7 @@ class DuplicateWindow:
         self._is_ordered = True
         self._is_monotonic = True
         """Whether the order of the timestamps is also the order of the sequences."""
-        self._encoded = EncodedIds()
+        self._encoded = EncodedIds(sizes.count_messages_per_step())
         self._concealed_at: Nanos = 0
         """The latest timestamp of a concealed ID. After its window has passed, lookups need no hashing."""
 
@@ -58,7 +60,7 @@ class DuplicateWindow:
     def replace_id_with_hash(self, seq: Seq) -> Steps[bytes]:
         """Replace the ID of the message at ``seq`` with its hash. Return the ID, or empty bytes if it is not known."""
         msg_id = b""
-        for chunk in split_into_chunks(self._known.items()):
+        for chunk in split_into_chunks(self._known.items(), self._chunk):
             if msg_id := next((each for each, known in chunk if known[1] == seq), b""):
                 break
             yield 1
@@ -99,16 +101,16 @@ class DuplicateWindow:
         self._oldest = self._known[self.ages[0]][0] if self.ages else 0
 
     def has_many_expired(self, now: Nanos) -> bool:
-        """Return whether ``forget`` would drop more than ``CHUNK`` IDs."""
+        """Return whether ``forget`` would drop more than one chunk of IDs."""
         if self._is_ordered and now - self._oldest < self.window:
             return False
-        return len(self.ages) > CHUNK and now - self._known[self.ages[CHUNK]][0] >= self.window
+        return len(self.ages) > self._chunk and now - self._known[self.ages[self._chunk]][0] >= self.window
 
     def forget_in_steps(self, now: Nanos) -> Steps[None]:
         """Do what ``forget`` does."""
         self._sort_by_timestamp()
         while self.has_many_expired(now):
-            for _ in range(CHUNK):
+            for _ in range(self._chunk):
                 del self._known[self.ages.popleft()]
             yield 2
         self.forget(now)
@@ -134,9 +136,9 @@ class DuplicateWindow:
         yield from self._encoded.encode_into(writer, self.ages, self._known)
 
     @classmethod
-    def read(cls, reader: Reader) -> DuplicateWindow:
+    def read(cls, reader: Reader, sizes: Sizes = DEFAULT_SIZES) -> DuplicateWindow:
         """Decode the duplicate window that ``write`` encoded."""
-        window, last = cls(reader.i64()), 0
+        window, last = cls(reader.i64(), sizes), 0
         for _ in range(reader.count()):
             timestamp, msg_id, seq = reader.i64(), reader.blob(), reader.u64()
             window.remember(msg_id, seq, timestamp)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from itertools import islice
-from typing import Final, TypeAlias, final
+from typing import TypeAlias, final
 
 from refjs.core.storage.codec import Writer, encode_varint, zigzag_encode
 from refjs.core.types.steps import Steps
@@ -17,12 +17,6 @@ from refjs.core.types.units import Nanos, Seq
 
 KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
 """The timestamp and sequence of the message that was stored with each ID."""
-
-_BLOCK: Final = 1000
-"""The maximum number of message IDs in one cached block.
-
-When the oldest message IDs expire, at most one cached block has to be encoded again.
-"""
 
 
 @final
@@ -60,7 +54,9 @@ class _Block:
 class EncodedIds:
     """The cached encoding of a queue of message IDs, where new IDs are appended and the oldest IDs expire."""
 
-    def __init__(self) -> None:
+    def __init__(self, block_size: int) -> None:
+        self._block_size = block_size
+        """The maximum number of IDs in a block. When the oldest IDs expire, at most one block is encoded again."""
         self._blocks: deque[_Block] = deque()
 
     def invalidate_cache(self) -> None:
@@ -81,7 +77,7 @@ class EncodedIds:
             if left < blocks[0].count:
                 blocks[0] = _Block(list(islice(queue, left)), known)
         new = islice(queue, sum([block.count for block in blocks]), None)
-        while msg_ids := list(islice(new, _BLOCK)):
+        while msg_ids := list(islice(new, self._block_size)):
             blocks.append(_Block(msg_ids, known))
             yield len(msg_ids) // 2
         for block in blocks:

@@ -100,7 +100,7 @@ class Expiry:
         writer.u64(count)
         writer.write_raw_bytes(own.to_bytes())
         writer.u64(len(self._forever))
-        for seq in (yield from sort_in_steps(list(self._forever))):
+        for seq in (yield from sort_in_steps(list(self._forever), self._store.sizes)):
             writer.u64(seq)
             yield 1
 
@@ -115,7 +115,7 @@ class Expiry:
         while self._own and self._own[0][0] <= now:
             due.append(heappop(self._own)[1])
             yield 1
-        return (yield from sort_in_steps(due))
+        return (yield from sort_in_steps(due, self._store.sizes))
 
     def next_too_old(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
         """Return a message that has expired at ``now``, or None. The earliest TTL comes first, and ``max_age`` last.

@@ -7,23 +7,22 @@ large.
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import Final, final
+from typing import final
 
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import Seq
-
-LONG_GAP: Final = 1024
-"""The number of consecutive unused sequences above which a gap in a stream is recorded."""
-_PRUNE_MIN: Final = 64
 
 
 @final
 class SequenceGaps:
     """The sequence ranges of a stream that hold no message. Ranges must be added in ascending order."""
 
-    def __init__(self) -> None:
+    def __init__(self, sizes: Sizes) -> None:
+        self.long_gap = sizes.page_rows
+        """The number of consecutive unused sequences above which a gap is worth recording."""
         self._from: list[Seq] = []
         self._to: list[Seq] = []
-        self._prune_at = _PRUNE_MIN
+        self._prune_at = self._prune_min = max(sizes.page_rows // 16, 2)
 
     def __len__(self) -> int:
         return len(self._from)
@@ -36,7 +35,7 @@ class SequenceGaps:
         if len(self._from) >= self._prune_at:
             gone = bisect_right(self._to, first_stored)
             self._from, self._to = self._from[gone:], self._to[gone:]
-            self._prune_at = max(_PRUNE_MIN, 2 * len(self._from))
+            self._prune_at = max(self._prune_min, 2 * len(self._from))
         self._from.append(start)
         self._to.append(end)
 

@@ -8,10 +8,8 @@ from typing import Final, final
 
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.stream.incremental_state import Removals
-from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.steps import CHUNK
 from refjs.core.types.units import Seq, Subject
 
 _MISSING_MAX: Final = 1_000_000
@@ -23,7 +21,8 @@ def end_seq_for_count(store: MessageStore, start: Seq, count: int) -> Seq:
         return start + count
     message = store.first_at_or_after(start)
     if message is not None and store.pages is not None and message.seq < store.pages.end:  # Read only one index page.
-        return min((message.seq // ROWS + 1) * ROWS, message.seq + count)
+        rows = store.pages.page_rows
+        return min((message.seq // rows + 1) * rows, message.seq + count)
     while message is not None and count > 1:
         message = store.first_at_or_after(message.seq + 1)
         count -= 1
@@ -33,10 +32,10 @@ def end_seq_for_count(store: MessageStore, start: Seq, count: int) -> Seq:
 def walk_messages(
     store: MessageStore, start: Seq = 0, end: Seq = 0, is_wanted: Callable[[Subject], bool] = lambda _subject: True
 ) -> Iterator[list[StoredMessage]]:
-    """Yield the wanted ones of each ``CHUNK`` messages in ``[start, end)``. An ``end`` of 0 includes the last one."""
+    """Yield the wanted ones of each chunk of messages in ``[start, end)``. An ``end`` of 0 includes the last one."""
     end = end or store.last_seq + 1
     while (first := store.first_at_or_after(start)) is not None and first.seq < end:
-        start = min(end_seq_for_count(store, first.seq, CHUNK), end)
+        start = min(end_seq_for_count(store, first.seq, store.sizes.chunk), end)
         yield store.messages_between(first.seq, start, is_wanted)
 
 
@@ -53,7 +52,7 @@ class MissingSeqs:
     """
 
     def __init__(self, store: MessageStore) -> None:
-        removals = Removals(store.first_seq, store.last_seq + 1, self._finish_scan_eagerly)
+        removals = Removals(store.first_seq, store.last_seq + 1, store.sizes.page_rows, self._finish_scan_eagerly)
         store.removals.append(removals)
         self._parts: Iterator[list[Seq]] = _find_missing_seqs(store, removals, store.num_deleted)
 
@@ -71,7 +70,7 @@ class MissingSeqs:
 
 
 def _find_missing_seqs(store: MessageStore, removals: Removals, left: int) -> Iterator[list[Seq]]:
-    expected, count = removals.next, 0
+    expected, count, rows = removals.next, 0, store.sizes.page_rows
     while left and count < _MISSING_MAX:
         missing: list[Seq] = []
         for seq in _advance_scan_by_one_page(store, removals):
@@ -79,9 +78,9 @@ def _find_missing_seqs(store: MessageStore, removals: Removals, left: int) -> It
                 gap = range(expected, min(seq, expected + _MISSING_MAX))
                 left -= seq - expected
                 count += len(gap)
-                while len(gap) > ROWS:
-                    yield [*missing, *gap[:ROWS]]
-                    missing, gap = [], gap[ROWS:]
+                while len(gap) > rows:
+                    yield [*missing, *gap[:rows]]
+                    missing, gap = [], gap[rows:]
                 missing += gap
                 if count >= _MISSING_MAX:
                     break
@@ -96,11 +95,12 @@ def _advance_scan_by_one_page(store: MessageStore, removals: Removals) -> list[S
     For the last index page, the result also includes the sequence at which the scan ends, so that the caller detects
     deleted messages at the end of the stream.
     """
-    number, end = removals.next // ROWS, removals.end
+    rows = store.sizes.page_rows
+    number, end = removals.next // rows, removals.end
     stored, removed = seqs_in_page(store, number), removals.pages.pop(number, None)
     if removed is not None:
         stored = sorted(stored + removed)
-    page_end = (number + 1) * ROWS
+    page_end = (number + 1) * rows
     # An empty index page may be the start of a long run of unused sequences, so skip to the next message.
     if not stored and page_end < end:
         try:
@@ -108,15 +108,16 @@ def _advance_scan_by_one_page(store: MessageStore, removals: Removals) -> list[S
             next_seq = end if following is None else following.seq
         except UnreadableMessage as error:  # The page that could not be read is the next one with a message.
             next_seq = error.seq
-        page_end = min([*removals.pages, next_seq // ROWS]) * ROWS
+        page_end = min([*removals.pages, next_seq // rows]) * rows
     removals.next = min(page_end, end)
     return stored if page_end < end else [*stored[: bisect_left(stored, end)], end]
 
 
 def seqs_in_page(store: MessageStore, number: int) -> list[Seq]:
     """Return the sequences of the messages in page ``number``, whether they are on disk or cached."""
-    start, pages = number * ROWS, store.pages
+    rows = store.sizes.page_rows
+    start, pages = number * rows, store.pages
     found = [] if pages is None else pages.seqs_in_page(number)
-    if pages is None or start + ROWS > pages.end:
-        found += filter(store.cached.__contains__, range(start, start + ROWS))
+    if pages is None or start + rows > pages.end:
+        found += filter(store.cached.__contains__, range(start, start + rows))
     return found

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar, final
 
-from refjs.core.stream.message_index import ROWS
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Seq
 
 T = TypeVar("T")
 
-_FREED_AT_ONCE: Final = 4096
 _SUBJECT_COST: Final = 4
 """The cost of freeing the memory of one subject, expressed as a number of freed messages."""
 
@@ -26,18 +24,19 @@ class Removals:
     to complete the scan.
     """
 
-    __slots__ = ("end", "finish", "next", "pages")
+    __slots__ = ("_page_rows", "end", "finish", "next", "pages")
 
-    def __init__(self, start: Seq, end: Seq, finish: Callable[[], None]) -> None:
+    def __init__(self, start: Seq, end: Seq, page_rows: int, finish: Callable[[], None]) -> None:
         self.next = start
         self.end = end
+        self._page_rows = page_rows
         self.finish = finish
         self.pages: dict[int, list[Seq]] = {}
 
     def add(self, seq: Seq) -> None:
         """Record that the message at ``seq`` was removed."""
         if self.next <= seq < self.end:
-            self.pages.setdefault(seq // ROWS, []).append(seq)
+            self.pages.setdefault(seq // self._page_rows, []).append(seq)
 
 
 @final
@@ -48,7 +47,8 @@ class Discarded(Generic[T]):
     for a tenth of a second.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, freed_at_once: int) -> None:
+        self._freed_at_once = freed_at_once
         self._messages: list[dict[Seq, StoredMessage]] = []
         self._subjects: list[SubjectTree[T]] = []
 
@@ -62,9 +62,9 @@ class Discarded(Generic[T]):
 
     def add(self, messages: dict[Seq, StoredMessage], subjects: SubjectTree[T]) -> None:
         """Queue purged messages and subjects to be freed in steps. A small purge is freed immediately."""
-        if len(messages) > _FREED_AT_ONCE:
+        if len(messages) > self._freed_at_once:
             self._messages.append(messages)
-        if len(subjects) * _SUBJECT_COST > _FREED_AT_ONCE:
+        if len(subjects) * _SUBJECT_COST > self._freed_at_once:
             self._subjects.append(subjects)
 
     def free_batch(self, count: int) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from zlib import crc32
 
 from refjs.core.storage.body_store import LABEL, BodyStore, Survivor
-from refjs.core.stream.message_index import ROWS, UNKNOWN, LostPage, MessageIndex
+from refjs.core.stream.message_index import UNKNOWN, LostPage, MessageIndex
 from refjs.core.stream.store import MessageStore, SubjectChain, stored_size_for_length
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Seq
@@ -35,17 +35,17 @@ def rebuild_lost_pages(store: MessageStore, lost: list[LostPage], *, derives: bo
     by_checksum: dict[int, list[SubjectChain]] = {}
     for each in chains:
         by_checksum.setdefault(crc32(each.subject), []).append(each)
-    expected = {page.number: page.present for page in lost}
+    expected, rows = {page.number: page.present for page in lost}, pages.page_rows
 
     def is_wanted(seq: Seq) -> bool:
-        return store.first_seq <= seq < pages.end and bool(expected.get(seq // ROWS, 0) >> seq % ROWS & 1)
+        return store.first_seq <= seq < pages.end and bool(expected.get(seq // rows, 0) >> seq % rows & 1)
 
     found = body_store.find_intact_messages(
         min([each.lowest for each in lost]), max([each.highest for each in lost]), is_wanted
     )
     for page in lost:
         messages, numbers = list[StoredMessage](), list[int]()
-        for seq in filter(is_wanted, range(page.number * ROWS, (page.number + 1) * ROWS)):
+        for seq in filter(is_wanted, range(page.number * rows, (page.number + 1) * rows)):
             survivor = found.get(seq)
             chain = (
                 None if survivor is None else _find_subject_chain(store, by_checksum, seq, survivor, derives=derives)

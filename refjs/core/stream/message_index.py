@@ -3,7 +3,7 @@
 An index row holds the location and size of the message body, the timestamp, and the numeric ID of the subject. An index
 row also holds the sequences of the previous and next messages on the same subject.
 
-An index page holds the rows of ``ROWS`` consecutive sequences in one byte array. Only a few index pages stay in memory.
+An index page holds the rows of ``page_rows`` sequences in one byte array. Only a few index pages stay in memory.
 The index pages that are not in memory are stored in the same files as the message bodies, and are read back on demand.
 Each index page is written to disk twice, and a checkpoint puts the second copy into another file than the first. If
 both copies are lost, ``stream.index_rebuild`` finds the messages in their records.
@@ -35,8 +35,6 @@ from refjs.core.types.units import Nanos, Seq
 
 VERSION: Final = 4
 """The format version of a checkpoint's index."""
-ROWS: Final = 1024
-_LOADED_MAX: Final = 64
 _DEFLATED_MIN: Final = 256
 """The number of rows from which a page is deflated."""
 _FEW_CHANGES: Final = 64
@@ -153,6 +151,8 @@ class MessageIndex:
 
     def __init__(self, body_store: BodyStore) -> None:
         self._body_store = body_store
+        self.page_rows = body_store.sizes.page_rows
+        self._loaded_max = body_store.sizes.cached_pages
         self._pages: dict[int, _Page] = {}
         self._loaded: dict[int, _Page] = {}
         self.count = 0
@@ -169,25 +169,25 @@ class MessageIndex:
         self._is_frozen = False
 
     def __contains__(self, seq: Seq) -> bool:
-        page = self._pages.get(seq // ROWS)
+        page = self._pages.get(seq // self.page_rows)
         if page is None:
             return False
-        if page.count == ROWS:
+        if page.count == self.page_rows:
             return True
-        at = seq % ROWS * _ROW_SIZE
+        at = seq % self.page_rows * _ROW_SIZE
         try:
-            rows = self._load_rows(seq // ROWS, page)
+            rows = self._load_rows(seq // self.page_rows, page)
         except Unreadable:  # A checkpoint asks this after it has begun a new segment, so it must get an answer.
-            return (page.presence_bitmap() >> seq % ROWS) & 1 == 1
+            return (page.presence_bitmap() >> seq % self.page_rows) & 1 == 1
         return at < len(rows) and _read_subject_id(rows, at) != 0
 
     def get(self, seq: Seq) -> IndexRow | None:
         """Return the row of ``seq``, or None if there is none."""
-        page = self._pages.get(seq // ROWS)
+        page = self._pages.get(seq // self.page_rows)
         if page is None:
             return None
-        at = seq % ROWS * _ROW_SIZE
-        rows = self._load_rows(seq // ROWS, page)
+        at = seq % self.page_rows * _ROW_SIZE
+        rows = self._load_rows(seq // self.page_rows, page)
         if at >= len(rows):
             return None
         row = IndexRow(_unpack_row(rows, at))
@@ -195,7 +195,7 @@ class MessageIndex:
 
     def loaded_rows_from(self, seq: Seq, most: int) -> list[RowValues]:
         """Return up to ``most`` consecutive rows of one page, including empty ones. This never reads the disk."""
-        page, at = self._pages.get(seq // ROWS), seq % ROWS * _ROW_SIZE
+        page, at = self._pages.get(seq // self.page_rows), seq % self.page_rows * _ROW_SIZE
         return [] if page is None else list(_ROW.iter_unpack(page.rows[at : at + most * _ROW_SIZE]))
 
     def append_messages(self, messages: list[StoredMessage], chains: list[int]) -> None:
@@ -203,16 +203,16 @@ class MessageIndex:
 
         ``chains`` holds the numeric subject ID of each message.
         """
-        page, rows, above, last = _Page(), bytearray(), 0, -1
+        page, rows, above, last, page_rows = _Page(), bytearray(), 0, -1, self.page_rows
         for message, chain in zip(messages, chains, strict=True):
             seq, location = message.seq, message.location
             if seq >= above:
                 assert seq >= self.end
-                page = self._get_or_create_page(seq // ROWS)
-                rows, above, last = self._load_rows(seq // ROWS, page), (seq // ROWS + 1) * ROWS, -1
-            at = seq % ROWS * _ROW_SIZE
+                page = self._get_or_create_page(seq // page_rows)
+                rows, above, last = self._load_rows(seq // page_rows, page), (seq // page_rows + 1) * page_rows, -1
+            at = seq % page_rows * _ROW_SIZE
             if at > len(rows):
-                page.absent |= (1 << seq % ROWS) - (1 << len(rows) // _ROW_SIZE)
+                page.absent |= (1 << seq % page_rows) - (1 << len(rows) // _ROW_SIZE)
                 rows.extend(bytes(at - len(rows)))
             rows += _pack_row(
                 chain, message.header_size, message.size, message.ts, location, message.older_seq, message.newer_seq
@@ -236,15 +236,15 @@ class MessageIndex:
 
     def remove(self, seq: Seq) -> None:
         """Remove the row of ``seq``, which must exist. A page is deleted when its last row is removed."""
-        number = seq // ROWS
+        number = seq // self.page_rows
         page = self._pages[number]
         page.count -= 1
         self.count -= 1
         if self.missing:
             self.missing.pop(seq, None)
         if page.count:
-            _CHAIN.pack_into(self._load_rows(number, page), seq % ROWS * _ROW_SIZE, 0)
-            page.absent |= 1 << seq % ROWS
+            _CHAIN.pack_into(self._load_rows(number, page), seq % self.page_rows * _ROW_SIZE, 0)
+            page.absent |= 1 << seq % self.page_rows
             page.changes += 1
             return
         del self._pages[number]
@@ -264,61 +264,60 @@ class MessageIndex:
             self._write_row_field(seq, _NEWER_AT, newer)
 
     def _write_row_field(self, seq: Seq, field: int, value: int) -> None:
-        page = self._pages[seq // ROWS]
-        _LINK.pack_into(self._load_rows(seq // ROWS, page), seq % ROWS * _ROW_SIZE + field, value)
+        page = self._pages[seq // self.page_rows]
+        _LINK.pack_into(self._load_rows(seq // self.page_rows, page), seq % self.page_rows * _ROW_SIZE + field, value)
         page.changes += 1
 
     def next_seq_from(self, seq: Seq) -> Seq:
         """Return the first sequence at or after ``seq`` that has a row, or 0."""
         while seq < self.end:
-            number = seq // ROWS
+            number = seq // self.page_rows
             page = self._pages.get(number)
             if page is not None:
-                if page.count == ROWS:
+                if page.count == self.page_rows:
                     return seq
                 rows = self._load_rows(number, page)
-                for at in range(seq % ROWS * _ROW_SIZE, len(rows), _ROW_SIZE):
+                for at in range(seq % self.page_rows * _ROW_SIZE, len(rows), _ROW_SIZE):
                     if _read_subject_id(rows, at):
-                        return number * ROWS + at // _ROW_SIZE
-            seq = self._next_page_number(number) * ROWS
+                        return number * self.page_rows + at // _ROW_SIZE
+            seq = self._next_page_number(number) * self.page_rows
         return 0
 
     def _next_page_number(self, number: int) -> int:
         """Return the number of the first page after ``number``, or a number beyond the last page if there is none."""
         if number + 1 in self._pages:
             return number + 1
-        return next((other for other in self._pages if other > number), number + 1 + self.end // ROWS)
+        return next((other for other in self._pages if other > number), number + 1 + self.end // self.page_rows)
 
     def count_all_from(self, seq: Seq) -> int:
         """Return the number of indexed messages at or after ``seq``, reading at most one index page from disk."""
-        first = seq // ROWS
+        first = seq // self.page_rows
         count = sum([page.count for number, page in self._pages.items() if number > first])
         page = self._pages.get(first)
-        return (
-            count
-            if page is None
-            else count + len(list(filter(None, _extract_subject_ids(self._load_rows(first, page), seq % ROWS))))
-        )
+        if page is None:
+            return count
+        return count + len(list(filter(None, _extract_subject_ids(self._load_rows(first, page), seq % self.page_rows))))
 
     def subject_ids_in_page(self, seq: Seq) -> list[int]:
         """Return the subject ID of each sequence from ``seq``, which must have a row, to the end of its page."""
-        return _extract_subject_ids(self._load_rows(seq // ROWS, self._pages[seq // ROWS]), seq % ROWS)
+        number, at = divmod(seq, self.page_rows)
+        return _extract_subject_ids(self._load_rows(number, self._pages[number]), at)
 
     def seqs_in_page(self, number: int) -> list[Seq]:
         """Return the sequences of the messages in the index page ``number``.
 
         If an index page has no deleted messages, its sequences are computed without reading the page from disk.
         """
-        page, start = self._pages.get(number), number * ROWS
+        page, start = self._pages.get(number), number * self.page_rows
         if page is None:
             return []
-        if page.count == ROWS:
-            return list(range(start, start + ROWS))
+        if page.count == self.page_rows:
+            return list(range(start, start + self.page_rows))
         try:
             rows = self._load_rows(number, page)
         except Unreadable:  # A stream that is being closed must still finish its scans.
             present = page.presence_bitmap()
-            return [start + at for at in range(ROWS) if (present >> at) & 1]
+            return [start + at for at in range(self.page_rows) if (present >> at) & 1]
         return [seq for seq, chain in enumerate(_extract_subject_ids(rows, 0), start) if chain]
 
     def subject_ids_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
@@ -327,7 +326,7 @@ class MessageIndex:
             for seq, chain in enumerate(self.subject_ids_in_page(first)[: end - first], first):
                 if chain:
                     yield seq, chain
-            start = (first // ROWS + 1) * ROWS
+            start = (first // self.page_rows + 1) * self.page_rows
             if start >= end:
                 return
 
@@ -347,7 +346,7 @@ class MessageIndex:
 
         Index pages that end before the sequence ``start`` are omitted.
         """
-        first = start // ROWS
+        first = start // self.page_rows
         return [
             number for number, page in self._pages.items() if page.lowest <= segment <= page.highest and number >= first
         ]
@@ -360,12 +359,14 @@ class MessageIndex:
         if not any(each >> shift == segment for each in dict.fromkeys(locations)):
             return []
         chains = _extract_subject_ids(rows, 0)
-        return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
+        return [
+            number * self.page_rows + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]
+        ]
 
     def scan_segment(self, segment: int, *, trusts_bounds: bool = True) -> Iterator[list[tuple[Seq, int, int]]]:
         """Yield the sequence, the location and the size of the messages in the file ``segment``, page by page."""
         for number in self.pages_referring_to_segment(segment) if trusts_bounds else list(self._pages):
-            rows = enumerate(_ROW.iter_unpack(self._load_rows(number, self._pages[number])), number * ROWS)
+            rows = enumerate(_ROW.iter_unpack(self._load_rows(number, self._pages[number])), number * self.page_rows)
             yield [(seq, row[4], row[2]) for seq, row in rows if row[0] and row[4] >> SEGMENT_SHIFT == segment]
 
     def page_copies_in_segment(self, segment: int) -> list[tuple[int, int]]:
@@ -374,7 +375,9 @@ class MessageIndex:
 
     def presence_bitmaps(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
         """Return up to ``most`` pages that overlap ``[start, end)``, each as a bitmap of its stored messages."""
-        numbers = [number for number in self._pages if start // ROWS <= number and number * ROWS < end]
+        numbers = [
+            number for number in self._pages if start // self.page_rows <= number and number * self.page_rows < end
+        ]
         return {number: self._pages[number].presence_bitmap() for number in numbers[:most]}
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
@@ -386,14 +389,14 @@ class MessageIndex:
             yield from self._decode_page_rows(number, page)
 
     def _decode_page_rows(self, number: int, page: _Page) -> list[tuple[Seq, IndexRow]]:
-        rows = enumerate(_ROW.iter_unpack(self._load_rows(number, page)), number * ROWS)
+        rows = enumerate(_ROW.iter_unpack(self._load_rows(number, page)), number * self.page_rows)
         return [(seq, IndexRow(values)) for seq, values in rows if values[0]]
 
     def set_body_location(self, seq: Seq, location: int) -> None:
         """Record that the body of ``seq`` has moved to ``location``, or that it is missing if ``location`` is 0."""
         self.has_moved = True
         self._write_row_field(seq, _LOCATION_AT, location)
-        self._pages[seq // ROWS].include(location >> SEGMENT_SHIFT)
+        self._pages[seq // self.page_rows].include(location >> SEGMENT_SHIFT)
         if location:
             self.missing.pop(seq, None)
         else:
@@ -476,14 +479,14 @@ class MessageIndex:
     def _cache_page(self, number: int, page: _Page) -> None:
         """Keep ``page`` in memory. If too many pages are loaded, evict the page that was loaded first."""
         self._loaded[number] = page
-        if len(self._loaded) > _LOADED_MAX:
+        if len(self._loaded) > self._loaded_max:
             oldest = next(iter(self._loaded))
             self._unload_page(self._loaded.pop(oldest))
 
     def _unload_page(self, page: _Page) -> None:
         """Write a page if it has changed, and free the memory of its rows."""
         if page.changes >= _FEW_CHANGES:
-            oldest = islice(self._loaded.values(), _LOADED_MAX // _EVICTED_SHARE)
+            oldest = islice(self._loaded.values(), self._loaded_max // _EVICTED_SHARE)
             self._write_pages([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]], twice=True)
         elif page.changes:
             self._write_pages([page], deflate=False, twice=True)
@@ -527,9 +530,9 @@ class MessageIndex:
         try:
             return self._read_page(page)
         except Unreadable as error:
-            raise UnreadableMessage(str(error), self._body_store, number * ROWS) from error
+            raise UnreadableMessage(str(error), self._body_store, number * self.page_rows) from error
         except LostBodyError as damage:
-            raise DamagedPage(f"an index page is lost: {damage}", self._body_store, number * ROWS) from damage
+            raise DamagedPage(f"an index page is lost: {damage}", self._body_store, number * self.page_rows) from damage
 
     def _read_page(self, page: _Page) -> bytes:
         failure = ""

@@ -12,20 +12,12 @@ from typing import Final, TypeAlias
 
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.storage.codec import CorruptData, Reader, Writer
-from refjs.core.stream.gaps import LONG_GAP
 from refjs.core.stream.index_rebuild import body_label, rebuild_lost_pages
-from refjs.core.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain
+from refjs.core.stream.store import MessageStore, SubjectChain
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
+from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Subject
 
-_KEPT: Final = 3072
-"""The number of messages that stay in memory after ``make_room`` spills older messages to disk.
-
-Keeping most of the cache in memory means that each spill writes few messages and finishes quickly.
-"""
-_SPILLED_PER_STEP: Final = 1024
-"""The maximum number of messages that one call of ``save_index`` moves from memory to disk."""
 _CHAIN_SIZE: Final = 20
 """The bytes that a checkpoint usually has for each subject, in addition to the subject itself."""
 
@@ -33,8 +25,11 @@ _CHAIN_SIZE: Final = 20
 def make_room(store: MessageStore) -> None:
     """Spill older messages to disk if the in-memory cache holds too many messages or too many bytes."""
     store.must_spill = False
-    if len(store.cached) > CACHED_MAX or store.cached_bytes > CACHED_BYTES_MAX:
-        spill_to_disk(store, 0 if store.cached_bytes > CACHED_BYTES_MAX else _KEPT)
+    sizes = store.sizes
+    if store.cached_bytes > sizes.cached_bytes:
+        spill_to_disk(store)
+    elif len(store.cached) > sizes.cached_messages:  # Most messages stay, so that each spill finishes quickly.
+        spill_to_disk(store, sizes.cached_messages - sizes.count_messages_per_step())
 
 
 def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
@@ -78,16 +73,16 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
         message.location = location
 
 
-def save_index(store: MessageStore, most: int) -> bool:
+def save_index(store: MessageStore) -> bool:
     """Write some messages or index pages to disk in advance, so that ``save_all_and_write_index`` has less to write.
 
-    Each call either spills some messages to disk or writes at most ``most`` modified index pages. Return whether any
-    data was written, in which case the caller should call ``save_index`` again.
+    Each call either spills some messages to disk or writes some modified index pages. Return whether any data was
+    written, in which case the caller should call ``save_index`` again.
     """
-    if store.pages is not None and len(store.cached) > _SPILLED_PER_STEP:
-        spill_to_disk(store, len(store.cached) - _SPILLED_PER_STEP)
+    if store.pages is not None and len(store.cached) > store.sizes.count_messages_per_step():
+        spill_to_disk(store, len(store.cached) - store.sizes.count_messages_per_step())
         return True
-    return store.pages is not None and store.pages.write_modified_pages(most)
+    return store.pages is not None and store.pages.write_modified_pages(store.sizes.count_pages_per_step())
 
 
 def save_all(store: MessageStore) -> None:
@@ -123,7 +118,7 @@ def encode_subjects(store: MessageStore) -> Steps[bytes]:
     """Return the end of the index, which describes the subjects. It goes field by field, because that is faster."""
     names: list[bytes] = []
     columns: list[list[int]] = [[], [], [], [], []]
-    for chunk in split_into_chunks(store.chains):
+    for chunk in split_into_chunks(store.chains, store.sizes.chunk):
         chains = [chain for chain in chunk if chain is not None]
         names.append(b"".join([chain.subject for chain in chains]))
         columns[0] += [len(chain.subject) for chain in chains]
@@ -138,7 +133,7 @@ def encode_subjects(store: MessageStore) -> Steps[bytes]:
         writer.column(column)
         if column is columns[0]:
             writer.blob(b"".join(names))
-        yield len(column) // CHUNK
+        yield len(column) // store.sizes.chunk
     return writer.to_bytes()
 
 
@@ -154,7 +149,7 @@ def read_index(store: MessageStore, reader: Reader, *, derives: bool = False) ->
     store.first_ts, store.last_ts = first_ts if has_first else None, last_ts if has_last else None
     store.bytes = reader.u64()
     pages.read(reader)
-    if pages.count and store.last_seq - pages.end > LONG_GAP:
+    if pages.count and store.last_seq - pages.end > store.gaps.long_gap:
         store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
     _load_chains(store, _read_subject_chains(reader))
     lost = pages.take_lost_pages()

@@ -9,15 +9,12 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore, SubjectChain
 from refjs.core.subject.grammar import has_no_empty_tokens, has_wildcards, matches, matches_tokens, tokens
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.steps import CHUNK, Steps, finish, sort_in_steps, split_into_chunks
+from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
-_NEAR: Final = 32
-"""The number of messages that a search checks one by one before it switches to a bulk scan."""
 _FEW_CHUNKS: Final = 4
 """The work that a search spends on the subject index before it scans the messages instead."""
 PAGE_WORK: Final = 128
@@ -45,7 +42,11 @@ def search_next_page(store: MessageStore, patterns: list[Subject], seq: Seq) -> 
     first = store.first()
     if first is None or is_wanted(first.subject):
         return first, end
-    chunks = [chunk for pattern in patterns for chunk in islice(store.subjects.scan(pattern), _FEW_CHUNKS + 1)]
+    chunks = [
+        chunk
+        for pattern in patterns
+        for chunk in islice(store.subjects.scan(pattern, store.sizes.chunk), _FEW_CHUNKS + 1)
+    ]
     if len(chunks) > _FEW_CHUNKS:
         return search_messages(store, is_wanted, seq)
     chains = store.subjects.values
@@ -85,7 +86,7 @@ def search_messages(
 ) -> tuple[StoredMessage | None, Seq]:
     """Check the next few messages one by one, because a match is usually nearby, and then the rest of a page."""
     message, end = store.first_at_or_after(seq), store.last_seq + 1
-    for _ in range(_NEAR):
+    for _ in range(store.sizes.chunk):
         if message is None or is_wanted(message.subject):
             return message, end
         message = store.first_at_or_after(message.seq + 1)
@@ -123,7 +124,7 @@ def find_last_message(store: MessageStore, pattern: Subject) -> Steps[StoredMess
     if pattern == b">":
         return store.get(store.last_seq)
     chains, newest = store.subjects.values, 0
-    for chunk in store.subjects.scan(pattern):
+    for chunk in store.subjects.scan(pattern, store.sizes.chunk):
         newest = max([newest, *[chains[subject].newest_seq for subject in chunk]])
         yield 1
     return store.get(newest) if newest else None
@@ -162,10 +163,11 @@ def list_last_per_subject(store: MessageStore, patterns: list[Subject], start: S
     An empty list of patterns matches every subject.
     """
     seqs: list[Seq] = []
-    for chunk in split_into_chunks((yield from list_matching_chains(store, patterns or [b">"]))):
+    chains = yield from list_matching_chains(store, patterns or [b">"])
+    for chunk in split_into_chunks(chains, store.sizes.chunk):
         seqs += [chain.newest_seq for chain in chunk if chain.newest_seq >= start]
         yield 1
-    return (yield from sort_in_steps(seqs))
+    return (yield from sort_in_steps(seqs, store.sizes))
 
 
 def list_matching_chains(
@@ -174,7 +176,7 @@ def list_matching_chains(
     """Return the message list of each subject that matches one of ``patterns``, without duplicates."""
     chains, found, seen = store.subjects.values, list[SubjectChain](), set[Subject]()
     for pattern in patterns:
-        for chunk in store.subjects.scan(pattern):
+        for chunk in store.subjects.scan(pattern, store.sizes.chunk):
             subjects = (
                 chunk if with_empty_tokens or not store.subjects.odd else list(filter(has_no_empty_tokens, chunk))
             )
@@ -216,7 +218,8 @@ def count_matching(store: MessageStore, patterns: list[Subject], seq: Seq, *, fo
     if seq > store.last_seq:
         return 0
     count, parted = 0, list[SubjectChain]()
-    for chunk in split_into_chunks((yield from list_matching_chains(store, patterns, with_empty_tokens=for_get))):
+    chains = yield from list_matching_chains(store, patterns, with_empty_tokens=for_get)
+    for chunk in split_into_chunks(chains, store.sizes.chunk):
         count += sum([chain.count for chain in chunk if chain.oldest_seq >= seq])
         parted += [chain for chain in chunk if chain.oldest_seq < seq <= chain.newest_seq]
         yield 1
@@ -226,32 +229,33 @@ def count_matching(store: MessageStore, patterns: list[Subject], seq: Seq, *, fo
     while (message := store.first_at_or_after(seq)) is not None:
         page = store.list_subject_ids(message.seq)
         count, seq = count + sum(map(numbers.__contains__, page)), message.seq + len(page)
-        yield 1 + len(page) // CHUNK
+        yield 1 + len(page) // store.sizes.chunk
     return count
 
 
 def _list_seqs_of_chains(store: MessageStore, chains: list[SubjectChain], start: Seq, end: Seq) -> Steps[list[Seq]]:
     numbers, is_dense = yield from _collect_subject_ids(store, chains, end - start)
     if not is_dense:
-        return (yield from sort_in_steps((yield from _follow_chains(store, chains, start, end))))
+        linked = yield from _follow_chains(store, chains, start, end)
+        return (yield from sort_in_steps(linked, store.sizes))
     seqs: list[Seq] = []
     while (message := store.first_at_or_after(start)) is not None and message.seq < end:
         page = store.list_subject_ids(message.seq)[: end - message.seq]
         seqs += [seq for seq, number in enumerate(page, message.seq) if number in numbers]
         start = message.seq + len(page)
-        yield 1 + len(page) // CHUNK
+        yield 1 + len(page) // store.sizes.chunk
     return seqs
 
 
 def _collect_subject_ids(store: MessageStore, chains: list[SubjectChain], span: int) -> Steps[tuple[set[int], bool]]:
     """Return the IDs of ``chains``, and whether a scan of ``span`` sequences is cheaper than following the chains."""
     numbers, links = set[int](), 0
-    for chunk in split_into_chunks(chains):
+    for chunk in split_into_chunks(chains, store.sizes.chunk):
         numbers.update([chain.number for chain in chunk])
         links += sum([chain.count for chain in chunk])
         yield 1
-    cost = links * (2 if store.pages is None else ROWS)  # Each link can lead to another page on disk.
-    return numbers, links > 2 * CHUNK and cost > span
+    cost = links * (2 if store.pages is None else store.pages.page_rows)  # Each link can lead to another page on disk.
+    return numbers, links > 2 * store.sizes.chunk and cost > span
 
 
 def _follow_chains(store: MessageStore, chains: list[SubjectChain], start: Seq, end: Seq) -> Steps[list[Seq]]:

@@ -10,6 +10,7 @@ from refjs.core.stream import paging
 from refjs.core.stream.duplicate_window import DuplicateWindow
 from refjs.core.stream.stream import Stream
 from refjs.core.types.digits import U64_MAX
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.plain import decode_stream_config, encode_config
 from refjs.core.types.profile import Profile
@@ -54,9 +55,11 @@ def read_message(reader: Reader) -> StoredMessage:
     return StoredMessage(seq, ts, subject, header_size, reader.blob())
 
 
-def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None = None) -> Stream:
+def read_stream(
+    reader: Reader, profile: Profile, body_store: BodyStore | None = None, sizes: Sizes = DEFAULT_SIZES
+) -> Stream:
     """Decode a stream that ``write_stream`` encoded, and keep its messages in ``body_store``."""
-    stream = read_stream_head(reader, profile, body_store)
+    stream = read_stream_head(reader, profile, body_store, sizes)
     first_seq, last_seq = reader.u64(), reader.u64()
     stamped, last_ts = reader.read_bool(), reader.i64()
     store = stream.store
@@ -72,13 +75,13 @@ def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None =
     return stream
 
 
-def read_truncated_stream(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
+def read_truncated_stream(reader: Reader, profile: Profile, sizes: Sizes) -> tuple[Stream, Seq]:
     """Decode as much as possible of a truncated ``write_stream`` encoding.
 
     Return the partially decoded stream and the sequence of the first message that was lost. Raise ``CorruptData`` if
     the data ends before the list of messages begins.
     """
-    head = read_stream_head(reader, profile, None)
+    head = read_stream_head(reader, profile, None, sizes)
     first_seq, last_seq, _, _, count = reader.u64(), reader.u64(), reader.read_bool(), reader.i64(), reader.u64()
     messages: list[StoredMessage] = []
     try:
@@ -86,7 +89,7 @@ def read_truncated_stream(reader: Reader, profile: Profile) -> tuple[Stream, Seq
             messages.append(read_message(reader))
     except CorruptData:
         pass  # The data was truncated at this message.
-    stream = Stream(head.config, head.created, profile)
+    stream = Stream(head.config, head.created, profile, None, sizes)
     restore_messages(stream, messages, last_seq, head.timestamp)
     stream.timestamp, stream.window, stream.last_msg_id = head.timestamp, head.window, head.last_msg_id
     for seq in stream.schedules.fired:
@@ -160,13 +163,15 @@ def _write_snapshot_header(writer: Writer, stream: Stream) -> None:
     writer.u64(len(store))
 
 
-def read_stream_head(reader: Reader, profile: Profile, body_store: BodyStore | None) -> Stream:
+def read_stream_head(
+    reader: Reader, profile: Profile, body_store: BodyStore | None, sizes: Sizes = DEFAULT_SIZES
+) -> Stream:
     """Decode a stream's state, except for its message store."""
     config = decode_stream_config(reader.blob())
-    stream = Stream(config, reader.i64(), profile, body_store)
+    stream = Stream(config, reader.i64(), profile, body_store, sizes)
     stream.timestamp = reader.i64()
     stream.last_msg_id = reader.blob()
-    stream.window = DuplicateWindow.read(reader)
+    stream.window = DuplicateWindow.read(reader, stream.store.sizes)
     stream.schedules.read(reader)
     return stream
 
@@ -175,7 +180,7 @@ def copy_stream(stream: Stream) -> Stream:
     """Return an independent copy of ``stream``."""
     writer = Writer()
     write_stream(writer, stream)
-    return read_stream(Reader(writer.to_bytes()), stream.profile)
+    return read_stream(Reader(writer.to_bytes()), stream.profile, None, stream.store.sizes)
 
 
 def restore_messages(stream: Stream, messages: list[StoredMessage], last_seq: Seq, timestamp: Nanos) -> None:

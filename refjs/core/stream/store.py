@@ -20,18 +20,14 @@ from typing import Final, final
 
 from refjs.core.storage.body_store import BodyStore, LostBodyError, UnreadableMessage
 from refjs.core.storage.disk import Unreadable
-from refjs.core.stream.gaps import LONG_GAP, SequenceGaps
+from refjs.core.stream.gaps import SequenceGaps
 from refjs.core.stream.incremental_state import Discarded, Removals
-from refjs.core.stream.message_index import ROWS, IndexRow, MessageIndex
+from refjs.core.stream.message_index import IndexRow, MessageIndex
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.config import StorageKind
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import Home, LostMessage, StoredMessage
 from refjs.core.types.units import Nanos, Seq, Subject
-
-CACHED_MAX: Final = 4096
-"""The number of messages in memory above which a disk-backed message store moves older messages to disk."""
-CACHED_BYTES_MAX: Final = 4 << 20
-"""The number of newly cached body bytes above which a disk-backed message store moves messages to disk."""
 
 _PROBES: Final = 16
 _MEMORY_OVERHEAD: Final = 16
@@ -86,7 +82,18 @@ class SubjectChain:
 class MessageStore(Home):
     """A stream's messages, by sequence and by subject. Sequences are consecutive and never reused (STR-SEQ-001)."""
 
-    def __init__(self, storage: StorageKind, first_seq: Seq = 0, body_store: BodyStore | None = None) -> None:
+    def __init__(
+        self,
+        storage: StorageKind,
+        first_seq: Seq = 0,
+        body_store: BodyStore | None = None,
+        sizes: Sizes = DEFAULT_SIZES,
+    ) -> None:
+        """Create an empty store. A ``body_store`` has its own sizes, which take the place of ``sizes``."""
+        self.sizes = sizes if body_store is None else body_store.sizes
+        self._cached_max = self.sizes.cached_messages
+        self._cached_bytes_max = self.sizes.cached_bytes
+        self.delivery_run = self.sizes.delivery_run
         self.storage = storage
         self.first_seq: Seq = first_seq
         self.last_seq: Seq = max(first_seq - 1, 0)
@@ -108,7 +115,7 @@ class MessageStore(Home):
 
         Keeping the last message saves a lookup when the next message has the same subject.
         """
-        self.gaps = SequenceGaps()
+        self.gaps = SequenceGaps(self.sizes)
 
         # Paging: see ``stream.paging``.
         self.body_store = body_store
@@ -126,7 +133,7 @@ class MessageStore(Home):
         """The number of times that the body of a message has turned out to be lost."""
 
         # Incremental work: see ``stream.incremental``.
-        self.discarded: Discarded[SubjectChain] = Discarded()
+        self.discarded: Discarded[SubjectChain] = Discarded(self.sizes.cached_messages)
         self.removals: list[Removals] = []
         """The messages that were removed during each ongoing scan for deleted sequences."""
 
@@ -161,7 +168,9 @@ class MessageStore(Home):
         self.last_ts = message.ts
         self.cached[seq] = message
         self.cached_bytes += message.size
-        if self.pages is not None and (len(self.cached) > CACHED_MAX or self.cached_bytes > CACHED_BYTES_MAX):
+        if self.pages is not None and (
+            len(self.cached) > self._cached_max or self.cached_bytes > self._cached_bytes_max
+        ):
             self.must_spill = True
         self.bytes += stored_size_for_length(self.storage, message.subject, message.header_size, message.size)
         chain = self.subjects.values.get(message.subject)
@@ -212,7 +221,7 @@ class MessageStore(Home):
 
         A mirror skips sequences in order to reproduce the sequence gaps of its origin stream.
         """
-        if seq - self.last_seq > LONG_GAP and len(self):
+        if seq - self.last_seq > self.gaps.long_gap and len(self):
             self.gaps.add(self.last_seq + 1, seq, self.first_seq)
         self.last_seq = seq - 1
         if not len(self):
@@ -474,7 +483,8 @@ class MessageStore(Home):
         """Return the subject ID, or else 0, of ``seq`` and of the next sequences in its page. ``seq`` must exist."""
         if self.pages is not None and seq < self.pages.end:
             return self.pages.subject_ids_in_page(seq)
-        chains, end = self.subjects.values, min((seq // ROWS + 1) * ROWS, self.last_seq + 1)
+        rows = self.sizes.page_rows
+        chains, end = self.subjects.values, min((seq // rows + 1) * rows, self.last_seq + 1)
         return [0 if each is None else chains[each.subject].number for each in map(self.cached.get, range(seq, end))]
 
     def check_invariants(self) -> None:
@@ -489,4 +499,4 @@ class MessageStore(Home):
         assert not messages or messages[0].seq == self.first_seq
         assert messages or self.first_seq == self.last_seq + 1 or self.last_seq == 0
         assert sum(chain.count for _, chain in self.subjects.items_matching(b">")) == len(messages)
-        assert self.pages is None or self.must_spill or len(self.cached) <= CACHED_MAX
+        assert self.pages is None or self.must_spill or len(self.cached) <= self._cached_max

@@ -51,6 +51,7 @@ from refjs.core.stream.sequence_limits import LAST_START, START_TOO_FAR
 from refjs.core.stream.store import MessageStore
 from refjs.core.subject.grammar import ANY_REST, has_wildcards, matches
 from refjs.core.types.config import Discard, StorageKind, StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
@@ -74,7 +75,12 @@ class Stream:
     """The state of one stream."""
 
     def __init__(
-        self, config: StreamConfig, created: Nanos, profile: Profile, body_store: BodyStore | None = None
+        self,
+        config: StreamConfig,
+        created: Nanos,
+        profile: Profile,
+        body_store: BodyStore | None = None,
+        sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
         """Create an empty stream. If ``body_store`` is given, the stream moves older messages from memory to disk."""
         self.config = config
@@ -82,10 +88,10 @@ class Stream:
         """Whether the stream's configuration allows skipping all publish checks for a message without headers."""
         self.created = created
         self.profile = profile
-        self.store = MessageStore(config.storage, config.first_seq, body_store)
+        self.store = MessageStore(config.storage, config.first_seq, body_store, sizes)
         self.expiry = Expiry(self.store, honours_ttl=config.allow_msg_ttl)
         self.schedules = Schedules()
-        self.window = DuplicateWindow(config.duplicate_window)
+        self.window = DuplicateWindow(config.duplicate_window, self.store.sizes)
         self.last_msg_id = b""
         self._erased_last_id = b""
         """The plain form of a concealed ``last_msg_id``, for error messages. It is never stored."""
@@ -444,7 +450,7 @@ class Stream:
                 yield len(messages)
         else:
             seqs = yield from list_matching_seqs(store, pattern, end)
-            for chunk in split_into_chunks(seqs[: max(len(seqs) - keep, 0)]):
+            for chunk in split_into_chunks(seqs[: max(len(seqs) - keep, 0)], store.sizes.chunk):
                 yield self._remove_messages([store.get_existing_message(seq) for seq in chunk]).count
         return Removed(before - len(store))
 
@@ -460,7 +466,7 @@ class Stream:
     def _enforce_subject_limits(self) -> Steps[None]:
         """Enforce a new per-subject limit on every subject. No subject loses its last message."""
         limit, subjects = self.config.max_msgs_per_subject, self.store.subjects
-        for chunk in subjects.scan(b">"):
+        for chunk in subjects.scan(b">", self.store.sizes.chunk):
             for chain in [subjects.values[each] for each in chunk]:
                 while 0 < limit < chain.count:
                     self._remove_message(chain.oldest)
@@ -717,7 +723,7 @@ class Stream:
     def free_memory(self) -> None:
         """Release the messages and the duplicate window of a stream that is no longer used."""
         self.store.free_memory()
-        self.window = DuplicateWindow(self.window.window)
+        self.window = DuplicateWindow(self.window.window, self.store.sizes)
 
     def take_removed_messages(self) -> list[StoredMessage]:
         """Return and clear the list of messages removed since the last call, so that consumers can be updated."""

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from typing import Final, Generic, TypeVar, final
 
 from refjs.core.subject.grammar import ANY_REST, ANY_TOKEN, DOT
-from refjs.core.types.steps import CHUNK, split_into_chunks
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
+from refjs.core.types.steps import split_into_chunks
 from refjs.core.types.units import Subject
 
 V = TypeVar("V")
@@ -158,11 +159,11 @@ class SubjectTree(Generic[V]):
 
     def subjects_matching(self, pattern: Subject) -> Iterator[Subject]:
         """Yield each subject that matches ``pattern``. The tree must not change during iteration."""
-        for chunk in self.scan(pattern):
+        for chunk in self.scan(pattern, DEFAULT_SIZES.chunk):
             yield from chunk
 
-    def scan(self, pattern: Subject) -> Iterator[list[Subject]]:
-        """Yield the subjects that match ``pattern`` in lists, which may be empty. Each list costs one unit of work."""
+    def scan(self, pattern: Subject, size: int) -> Iterator[list[Subject]]:
+        """Yield the subjects that match ``pattern`` in lists of about ``size`` or fewer, each for one unit of work."""
         parts = pattern.split(DOT)
         last, work = len(parts) - 1, 0
         found: list[Subject] = []
@@ -175,8 +176,8 @@ class SubjectTree(Generic[V]):
             token = parts[depth] if depth <= last else ANY_REST
             rest = token == ANY_REST and depth >= last
             if rest or (token == ANY_TOKEN and depth == last):
-                for chunk in split_into_chunks(node.leaves.values()):
-                    if len(found) >= CHUNK:
+                for chunk in split_into_chunks(node.leaves.values(), size):
+                    if len(found) >= size:
                         yield found
                         found = []
                     found += chunk
@@ -187,7 +188,7 @@ class SubjectTree(Generic[V]):
             elif depth < last and token in node.branches:
                 path.append(iter([node.branches[token]]))
             work += _NODE_COST
-            if work >= CHUNK:
+            if work >= size:
                 yield found
                 found, work = [], 0
         yield found

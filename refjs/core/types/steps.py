@@ -12,19 +12,17 @@ from collections.abc import Generator, Iterable, Iterator
 from itertools import islice
 from typing import Final, TypeAlias, TypeVar
 
+from refjs.core.types.internal_sizes import Sizes
+
 T = TypeVar("T")
 K = TypeVar("K", int, bytes)
 
 Steps: TypeAlias = Generator[int, None, T]
 
-CHUNK: Final = 32
-"""The number of items that a scan looks at for one unit of work."""
 WHOLE_TURN: Final = 1 << 30
 """The work of a step after which nothing else fits into the turn."""
-_RUN: Final = 2048
-"""The number of items that are sorted at once."""
-_SAMPLED: Final = 64
-"""The distance between the items of each sorted run that serve as bounds when the runs are merged."""
+_SAMPLED_MAX: Final = 64
+"""The maximum distance between the items of each sorted run that serve as bounds when the runs are merged."""
 
 
 def finish(steps: Steps[T]) -> T:
@@ -37,25 +35,27 @@ def finish(steps: Steps[T]) -> T:
         return result
 
 
-def split_into_chunks(items: Iterable[T]) -> Iterator[list[T]]:
-    """Yield ``items`` in lists of ``CHUNK``."""
+def split_into_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
+    """Yield ``items`` in lists of ``size``."""
     rest = iter(items)
-    while chunk := list(islice(rest, CHUNK)):
+    while chunk := list(islice(rest, size)):
         yield chunk
 
 
-def sort_in_steps(items: list[K], wanted: int = 1 << 62) -> Steps[list[K]]:
+def sort_in_steps(items: list[K], sizes: Sizes, wanted: int = 1 << 62) -> Steps[list[K]]:
     """Return the distinct ``items`` in ascending order. The result may end anywhere after the first ``wanted``."""
+    length = sizes.sorted_at_once
+    distance = min(max(length // 8, 2), _SAMPLED_MAX)
     runs: list[list[K]] = []
     samples: list[K] = []
-    for start in range(0, len(items), _RUN):
-        runs.append(sorted(items[start : start + _RUN]))
-        samples += runs[-1][::_SAMPLED]
+    for start in range(0, len(items), length):
+        runs.append(sorted(items[start : start + length]))
+        samples += runs[-1][::distance]
         yield len(runs[-1]) // 8
     if len(runs) <= 1:
         return runs[0] if runs else []
-    step, taken, ordered = _RUN // _SAMPLED, [0] * len(runs), list[K]()
-    bounds = (yield from sort_in_steps(samples))[step::step]
+    step, taken, ordered = length // distance, [0] * len(runs), list[K]()
+    bounds = (yield from sort_in_steps(samples, sizes))[step::step]
     for number in range(len(bounds) + 1):
         part: list[K] = []
         for at, run in enumerate(runs):

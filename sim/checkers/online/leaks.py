@@ -19,7 +19,6 @@ from refjs.core.consumer.consumer import Consumer
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica import stream_log
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.cipher import Keyring
@@ -111,7 +110,7 @@ def _find_wasted_space(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     for name in sorted(files.keys() - {segments.name(number) for number in (*believed, segments.number)})[:1]:
         yield f"the file {name}, although it needs none of the data in it"
     sizes, in_use = [len(data) for data in files.values()], sum(used.values()) + _STATE * len(used)
-    usual = group_bodies.WASTE_MAX // 2 if isinstance(store.body_store, GroupBodies) else stream_log.SEGMENT_MIN
+    usual = store.sizes.wasted_bytes // 2 if isinstance(store.body_store, GroupBodies) else store.sizes.segment_bytes
     if sum(sizes) > _IN_USE * in_use + _SPARE * max([usual, *sizes]):
         yield f"{sum(sizes)} bytes in {len(sizes)} segments of {host.name}, although only {in_use} bytes are in use"
     if not store.discarded.is_empty():

@@ -102,7 +102,8 @@ class Auditor:
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
         self.record_differences(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
-            replica = _rebuild_from_log(open_group_bodies(copy, group, *position), found, live, state.applied)
+            bodies = open_group_bodies(copy, group, *position, sizes=live.sizes)
+            replica = _rebuild_from_log(bodies, found, live, state.applied)
             whole = _extract_fields_and_checksums(live), "its disk", _extract_fields_and_checksums(replica)
             self.record_differences(server, group, state.applied, *whole)
 
@@ -169,7 +170,7 @@ class Auditor:
         elif any(message.find_loss() is not None for message in state.stream.store.messages()):
             return
         else:
-            restored = comparable_fields(Replica.restore(state.snapshot(), state.profile))
+            restored = comparable_fields(Replica.restore(state.snapshot(), state.profile, sizes=state.sizes))
         self.record_differences(server, group, index, comparable_fields(state), "", restored)
 
     def record_differences(self, server: str, group: str, index: int, here: Facts, other: str, there: Facts) -> None:
@@ -198,7 +199,8 @@ def _recover_from_files(store: Store, host: StreamHost, *, durable: bool) -> Rep
         copy_to_memory_disk(store.disk.files(f"streams/{host.assignment.group}", durable=durable)),
         host.replica,
     )
-    return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
+    files = StreamFiles(copy, store.keys, host.assignment, sizes=live.sizes)
+    return files.open(live.stream.config, live.profile, set).replica
 
 
 def _rebuild_from_log(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:

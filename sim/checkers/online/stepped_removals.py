@@ -3,7 +3,7 @@
 The judge knows nothing of how the server makes readers wait. It watches what each stream's leader proposes, applies and
 sends. A report of a stream's size reads all of its messages, and so does a publish whose outcome depends on them.
 
-The judge wraps methods of the core, so it needs the uncompiled core, as the small sizes do.
+The judge wraps methods of the core, so it needs the uncompiled core.
 """
 
 from __future__ import annotations

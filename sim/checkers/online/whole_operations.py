@@ -126,7 +126,7 @@ def _may_take_long(replica: Replica, entry: GroupEntry) -> bool:
         consumer = replica.consumers.get(entry.name)
         is_ack = isinstance(entry.entry, Acknowledge | Terminate)
         return consumer is not None and (
-            isinstance(entry.entry, Reconfigure | Reset) or (is_ack and consumer.may_ack_many())
+            isinstance(entry.entry, Reconfigure | Reset) or (is_ack and consumer.may_ack_many(replica.sizes.chunk))
         )
     return entry.header_size > 0 if isinstance(entry, Publish) else not isinstance(entry, Publishes)
 

@@ -13,6 +13,7 @@ from sim.faults import Fault
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.coincidences import with_timed_fault_pattern
+from sim.scenarios.drawn_sizes import with_drawn_sizes
 from sim.scenarios.field_generator import CannotGenerateError, pick_one, random_log_uniform, regenerate_one_field
 from sim.scenarios.fuzz import plan_with_traces
 from sim.scenarios.plan_generator import (
@@ -35,19 +36,15 @@ Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
 FUZZ: Final = "fuzz"
 CONFIGURATIONS: Final = "configurations"
 SHARES: Final = {
-    FUZZ: 6,
-    "fuzz_small": 2,
-    CONFIGURATIONS: 28,
-    "configurations_small": 12,
+    FUZZ: 8,
+    CONFIGURATIONS: 40,
     "outages": 4,
     "raft_fuzz": 8,
-    "traces": 20,
-    "traces_small": 12,
+    "traces": 32,
     "vectors": 1,
     "concurrent_admin": 3,
     "surveys": 3,
-    "corruption": 1,
-    "corruption_small": 1,
+    "corruption": 2,
     "replacement": 1,
     "maintenance": 1,
     "workloads": 6,
@@ -85,9 +82,9 @@ def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
         name = pick_one(rng, playing.scripts)
         name = name if rng.below(2) else pick_one(rng, cases_with_same_title(name))
         return plan_with_traces(generate_random_plan(rng, [plan.scenario]), (name,), playing.traces)
-    if plan.scenario.startswith(FUZZ):
-        return apply_mutators(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
-    if plan.scenario.startswith(CONFIGURATIONS):
+    if plan.scenario == FUZZ:
+        return apply_mutators(rng, plan, other if other.scenario == FUZZ else plan)
+    if plan.scenario == CONFIGURATIONS:
         return apply_mutators(rng, plan, other, _OF_FAULTS)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
     return replace(plan, faults=tuple(_delay_fault(rng, fault, plan.heal_ms) for fault in plan.faults))
@@ -222,6 +219,11 @@ def _mutate_snapshot_interval(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(plan, setup=replace(plan.setup or Setup(), snapshot_entries=pick_one(rng, SNAPSHOTS)))
 
 
+def _mutate_sizes(rng: Rng, plan: Plan, other: Plan) -> Plan:
+    del other
+    return with_drawn_sizes(rng, plan)
+
+
 _OF_FAULTS: Final[tuple[Mutator, ...]] = (
     _add_timed_fault_pattern,
     _add_timed_fault_pattern,
@@ -230,6 +232,7 @@ _OF_FAULTS: Final[tuple[Mutator, ...]] = (
     _remove_fault,
     _replace_fault,
     _mutate_snapshot_interval,
+    _mutate_sizes,
 )
 """The mutators that keep a plan's configurations, so that a rare configuration meets other faults."""
 _MUTATORS: Final[tuple[Mutator, ...]] = (
@@ -249,4 +252,5 @@ _MUTATORS: Final[tuple[Mutator, ...]] = (
     _mutate_action,
     _mutate_action,
     _mutate_snapshot_interval,
+    _mutate_sizes,
 )

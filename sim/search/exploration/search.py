@@ -30,7 +30,7 @@ from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.search.exploration.corpus import Corpus
 from sim.search.exploration.features import Features
-from sim.search.exploration.mutators import FUZZ, SHARES, generate_random_plan, mutate_plan
+from sim.search.exploration.mutators import FUZZ, generate_random_plan, mutate_plan
 from sim.search.exploration.reach import record_entered_functions
 from sim.search.shrinking import shrink
 from sim.search.workers import open_workers
@@ -96,11 +96,6 @@ def shrink_plan(plan: Plan) -> Execution:
     until = process_time() + SHRINK_SECONDS
     steps = shrink(_rerun_plan(plan), _rerun_plan, is_over=lambda: process_time() > until or STOP_REQUESTED.is_set())
     return _summarize_run(deque(steps, maxlen=1)[0].best, frozenset())
-
-
-def fuzzable_scenarios() -> list[str]:
-    """Return the scenarios that can be fuzzed. Those with shrunk sizes cannot run on a build compiled with mypyc."""
-    return [name for name in SHARES if not (COMPILED and scenario_named(name).has_small_sizes)]
 
 
 def generate_plans(

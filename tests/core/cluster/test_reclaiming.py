@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.core.cluster.groups import group_bodies
+from refjs.control.core_state import list_stream_hosts
 from refjs.core.cluster.groups.group_bodies import GroupBodies
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import cluster
 
@@ -29,7 +30,9 @@ def test_reclaiming_terminates_if_every_snapshot_exceeds_the_limit(
         give_back(bodies)
 
     monkeypatch.setattr(GroupBodies, "give_back", count)
-    monkeypatch.setattr(group_bodies, "WASTE_MAX", 1)
+    for node in net.nodes.values():
+        for host in list_stream_hosts(node.broker):
+            monkeypatch.setattr(host.replica.stream.store.body_store, "sizes", Sizes(wasted_bytes=1))
     assert client.api("STREAM.PURGE.S", {"filter": "s.purged"})["purged"] == 90
     net.run(2 * SECOND)
     assert len(snapshots) > len(net.names)

@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
 from random import Random
 from typing import Final
 from unittest.mock import patch
 
 import pytest
 
+from refjs.core.engine.options import BrokerOptions
 from refjs.core.jetstream.consumers import delivery_order
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.stream.store import CACHED_MAX
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.support.core_build import COMPILED
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from tests.support.virtual_api import ask, connect, received
 
-_ON_DISK: Final = CACHED_MAX + 1500
+_ON_DISK: Final = DEFAULT_SIZES.cached_messages + 1500
 """Enough messages to move several index pages to disk."""
 _PULL: Final = b"$JS.API.CONSUMER.MSG.NEXT.S.C"
 
@@ -58,9 +57,9 @@ def _draw_consumer(rng: Random) -> dict[str, object]:
     return config | rng.choice([{}, {}, push])
 
 
-def _play(seed: int) -> bytes:
+def _play(seed: int, sizes: Sizes = DEFAULT_SIZES) -> bytes:
     """Return everything that a client receives while it pulls, acks and naks at random."""
-    rng, server = Random(seed), VirtualServer()
+    rng, server = Random(seed), VirtualServer(BrokerOptions(sizes=sizes))
     client, reader = connect(server), connect(server)
     _fill_at_random(server, client, rng)
     reader.send(wire.sub(b"in.1", b"2") + wire.sub(b"in.2", b"3"))
@@ -82,13 +81,7 @@ def _play(seed: int) -> bytes:
     return heard + reader.receive() + json.dumps(ask(client, "CONSUMER.INFO.S.C")).encode()
 
 
-@contextmanager
-def _without_runs() -> Iterator[None]:
-    with patch.object(delivery_order, "RUN_MIN", 1 << 30):
-        yield
-
-
-@pytest.mark.skipif(COMPILED, reason="a compiled constant cannot be changed")
+@pytest.mark.skipif(COMPILED, reason="a compiled function cannot be replaced")
 @pytest.mark.req("CON-DLV-007", "CON-PUL-012", "CON-PSH-004")
 def test_runs_do_not_change_what_a_client_receives() -> None:
     """Random streams, consumers and requests give the same bytes with and without runs, and most use runs."""
@@ -97,8 +90,7 @@ def test_runs_do_not_change_what_a_client_receives() -> None:
         with patch.object(delivery_order, "list_run", wraps=delivery_order.list_run) as list_run:
             heard = _play(seed)
         with_runs += list_run.called
-        with _without_runs():
-            assert heard == _play(seed), seed
+        assert heard == _play(seed, Sizes(delivery_run=1 << 30)), seed
     assert with_runs > 16
 
 

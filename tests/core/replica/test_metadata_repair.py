@@ -10,12 +10,12 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.storage import log
 from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
 from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.salvage import find_intact_records
 from refjs.core.storage.segments import Segments
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
@@ -31,9 +31,10 @@ _LOG: Final = "meta.d/log"
 class _Store:
     """A standalone server, and a dictionary of the file streams that it must have."""
 
-    def __init__(self, keys: Keyring | None = None) -> None:
+    def __init__(self, keys: Keyring | None = None, sizes: Sizes = DEFAULT_SIZES) -> None:
         self.disk = MemoryDisk()
-        self.server = VirtualServer(disk=self.disk, keys=keys)
+        self.options = BrokerOptions(sizes=sizes)
+        self.server = VirtualServer(self.options, disk=self.disk, keys=keys)
         self.client = connect(self.server)
         self.model: dict[str, tuple[str, list[str], int]] = {}
         """The description, the subjects and the number of messages of each stream."""
@@ -108,13 +109,13 @@ def _damage(disk: MemoryDisk, random: Random) -> None:
 
 @pytest.mark.req("CFG-JS-012")
 @pytest.mark.parametrize("seeds", [range(40), pytest.param(range(40, 3000), marks=pytest.mark.slow)], ids=str)
-def test_random_damage_to_a_random_history_changes_no_stream(monkeypatch: pytest.MonkeyPatch, seeds: range) -> None:
+def test_random_damage_to_a_random_history_changes_no_stream(seeds: range) -> None:
     """Every stream keeps its configuration and messages, no deleted stream returns, and the repair is final."""
     for seed in seeds:
         random = Random(seed)
         print("seed", seed)
-        monkeypatch.setattr(log, "_LONG", random.choice([1_000, 1 << 20]))
-        store = _Store(ConfiguredKeys(CHACHA, "k") if random.randrange(3) == 2 else NoKeys())
+        sizes = Sizes(metadata_log_bytes=random.choice([1_000, 1 << 20]))
+        store = _Store(ConfiguredKeys(CHACHA, "k") if random.randrange(3) == 2 else NoKeys(), sizes)
         for _ in range(2):
             for _ in range(random.randint(1, 12)):
                 _change(store, random)
@@ -150,11 +151,12 @@ def test_a_repair_is_logged_and_keeps_the_damaged_file() -> None:
 
 @pytest.mark.req("CFG-JS-012")
 @pytest.mark.parametrize("is_compacted", [False, True])
-def test_entries_after_a_destroyed_header_are_kept(monkeypatch: pytest.MonkeyPatch, *, is_compacted: bool) -> None:
+def test_entries_after_a_destroyed_header_are_kept(*, is_compacted: bool) -> None:
     """Only its entry can identify a stream whose own configuration is damaged too."""
-    with monkeypatch.context() as patch:
-        patch.setattr(log, "_LONG", 0 if is_compacted else 1 << 20)
-        store = _create("A")
+    store = _Store(sizes=Sizes(metadata_log_bytes=0 if is_compacted else 1 << 20))
+    store.put("A")
+    store.options.sizes = DEFAULT_SIZES
+    store.restart()
     store.put("B")
     store.put("C")
     store.disk.overwrite(_LOG, 0, bytes(find_intact_records(store.disk.read(_LOG))[-2].at + 30))

@@ -20,6 +20,7 @@ from refjs.core.stream.incremental_state import Discarded
 from refjs.core.stream.store import MessageStore, SubjectChain
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.steps import finish, sort_in_steps
 from refjs.core.types.units import MILLISECOND
@@ -79,8 +80,8 @@ def test_non_utf8_subjects_are_sorted_by_their_displayed_text() -> None:
 def test_incremental_sort_yields_the_first_subjects_in_order(count: int, stride: int, wanted: int) -> None:
     """For any number and order of subjects, the requested number of smallest subjects comes first, sorted."""
     subjects = list(dict.fromkeys(b"s.%05d" % (number * stride % count) for number in range(count)))
-    assert max(sort_in_steps(subjects, wanted)) <= 2500 // 8
-    assert finish(sort_in_steps(subjects, wanted))[:wanted] == sorted(subjects)[:wanted]
+    assert max(sort_in_steps(subjects, DEFAULT_SIZES, wanted)) <= 2500 // 8
+    assert finish(sort_in_steps(subjects, DEFAULT_SIZES, wanted))[:wanted] == sorted(subjects)[:wanted]
 
 
 def test_subjects_are_freed_after_messages_at_a_quarter_of_the_rate() -> None:
@@ -88,7 +89,7 @@ def test_subjects_are_freed_after_messages_at_a_quarter_of_the_rate() -> None:
     store = MessageStore(StorageKind.MEMORY)
     messages = {number: store.append(b"s.%d" % number, 0, b"", 0) for number in range(9000)}
     subjects: SubjectTree[SubjectChain] = store.subjects
-    discarded: Discarded[SubjectChain] = Discarded()
+    discarded: Discarded[SubjectChain] = Discarded(DEFAULT_SIZES.cached_messages)
     discarded.add(messages, subjects)
     while messages:
         discarded.free_batch(2000)

@@ -14,11 +14,11 @@ from refjs.core.storage.codec import Reader, Writer
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, incremental, paging
-from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.search import count_matching, find_next_message
 from refjs.core.stream.store import MessageStore, stored_size
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StorageKind
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.steps import finish
 
 SUBJECTS: Final = (b"a", b"b", b"often", b"often", b"often", b"a.long.one")
@@ -116,7 +116,7 @@ class Stores:
         """Check that the store matches the model."""
         store, held = self.store, self.held
         seqs = sorted(held)
-        pages = sorted({seq // ROWS for seq in seqs})
+        pages = sorted({seq // DEFAULT_SIZES.page_rows for seq in seqs})
         assert [seq for number in pages for seq in incremental.seqs_in_page(store, number)] == seqs
         assert (len(store), store.last_seq, store.last_ts) == (len(seqs), self.last, self.last_ts)
         assert store.first_seq == (seqs[0] if seqs else self.last + 1)

@@ -7,9 +7,9 @@ from refjs.core.storage.codec import Writer
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, paging
-from refjs.core.stream.message_index import ROWS
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import StorageKind
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 
 
 def _on_disk() -> tuple[MessageStore, Segments, MemoryDisk]:
@@ -23,9 +23,9 @@ def _on_disk() -> tuple[MessageStore, Segments, MemoryDisk]:
 def test_segment_is_compacted_incrementally() -> None:
     """Each step scans a few index pages, however few of the segment's messages they contain."""
     store, segments, disk = _on_disk()
-    for number in range(100 * ROWS):
+    for number in range(100 * DEFAULT_SIZES.page_rows):
         store.append(b"a", 0, b"x", ts=number)
-        if number % ROWS:
+        if number % DEFAULT_SIZES.page_rows:
             store.remove(store.get_existing_message(number))
         if store.must_spill:
             paging.make_room(store)

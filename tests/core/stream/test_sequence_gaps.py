@@ -13,6 +13,7 @@ from refjs.core.stream.snapshot import copy_stream
 from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.steps import finish
 
@@ -58,7 +59,7 @@ def test_deleted_list_of_a_huge_gap_is_truncated() -> None:
 
 def test_sequence_gaps_are_dropped_with_their_messages() -> None:
     """The gaps that a very selective filter causes are forgotten once its messages are removed."""
-    jumps = SequenceGaps()
+    jumps = SequenceGaps(DEFAULT_SIZES)
     for number in range(2_000):
         jumps.add(number * 5_000, number * 5_000 + 2_000, (number - 10) * 5_000)
         assert jumps.land(number * 5_000 + 7) == number * 5_000 + 2_000

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 import pytest
@@ -109,7 +110,11 @@ def test_damage_excuses_a_missing_message_only_if_it_can_hit_every_copy(
 
 def test_disk_damage_to_a_batch_on_a_single_replica_is_excused() -> None:
     """Misdirected writes destroy some members on a single server, and P10 is still checked."""
-    (found,) = (each for each in run(SCENARIOS["corruption"], 611).result.verdicts if each.property_id == "P10")
+    (found,) = (
+        each
+        for each in run(replace(SCENARIOS["corruption"], draw_sizes=None), 611).result.verdicts
+        if each.property_id == "P10"
+    )
 
     assert found.ok
     assert found.examined

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from sim.checkers.verdict import Kind
@@ -97,7 +98,11 @@ def test_a_membership_may_jump_only_after_every_voter_has_lost_its_disk() -> Non
 
 def test_a_stream_that_is_scaled_up_after_its_only_disk_is_lost_passes() -> None:
     """The new replicas start a new log, and R9 is still checked."""
-    (found,) = (each for each in run(SCENARIOS["corruption"], 628).result.verdicts if each.property_id == "R9")
+    (found,) = (
+        each
+        for each in run(replace(SCENARIOS["corruption"], draw_sizes=None), 628).result.verdicts
+        if each.property_id == "R9"
+    )
 
     assert found.ok
     assert found.examined

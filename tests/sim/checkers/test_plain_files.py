@@ -7,9 +7,10 @@ from typing import Final
 
 import pytest
 
-from refjs.core.replica import stream_log
+from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.memory import MemoryDisk
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
@@ -28,10 +29,9 @@ def _read_files(disk: MemoryDisk) -> dict[str, bytes]:
     return {name: disk.read(name) for name in disk.list("")}
 
 
-def _fill_standalone(monkeypatch: pytest.MonkeyPatch, keys: Keyring) -> tuple[VirtualServer, MemoryDisk]:
-    monkeypatch.setattr(stream_log, "SEGMENT_MIN", 32 << 10)
+def _fill_standalone(keys: Keyring) -> tuple[VirtualServer, MemoryDisk]:
     disk = MemoryDisk()
-    server = VirtualServer(disk=disk, keys=keys)
+    server = VirtualServer(BrokerOptions(sizes=Sizes(segment_bytes=32 << 10)), disk=disk, keys=keys)
     client = connect(server)
     ask(client, "STREAM.CREATE.S", _CONFIG)
     for payload in _PAYLOADS:
@@ -45,11 +45,9 @@ def _count_found(files: dict[str, bytes]) -> int:
 
 
 @_KEYS
-def test_no_erase_delete_leaves_a_payload_that_the_checker_finds(
-    monkeypatch: pytest.MonkeyPatch, keys: Keyring
-) -> None:
+def test_no_erase_delete_leaves_a_payload_that_the_checker_finds(keys: Keyring) -> None:
     """A search of the raw bytes misses the message, the checker finds it, and a secure delete passes."""
-    server, disk = _fill_standalone(monkeypatch, keys)
+    server, disk = _fill_standalone(keys)
     ask(connect(server), "STREAM.MSG.DELETE.S", {"seq": 1, "no_erase": True})
     ask(connect(server), "STREAM.MSG.DELETE.S", {"seq": 2})
     server.advance(SECOND)
@@ -61,11 +59,9 @@ def test_no_erase_delete_leaves_a_payload_that_the_checker_finds(
 
 
 @_KEYS
-def test_checker_decodes_every_payload_and_checkpoint_of_a_stream(
-    monkeypatch: pytest.MonkeyPatch, keys: Keyring
-) -> None:
+def test_checker_decodes_every_payload_and_checkpoint_of_a_stream(keys: Keyring) -> None:
     """Compressed segments, the open segment, the metadata log and temporary copies of them are all readable."""
-    files = _read_files(_fill_standalone(monkeypatch, keys)[1])
+    files = _read_files(_fill_standalone(keys)[1])
     plain = read_raw_and_decoded_bytes({f"{name}.tmp": data for name, data in files.items()}, keys)
     assert _count_found(plain) == len(_PAYLOADS)
     assert all(b"a text in the checkpoint" in data for name, data in plain.items() if "format" not in name)
@@ -84,9 +80,9 @@ def test_checker_decodes_every_payload_of_a_replica(keys: Keyring) -> None:
     assert _count_found(read_raw_and_decoded_bytes(files, keys)) == len(_PAYLOADS)
 
 
-def test_checker_decodes_a_torn_or_damaged_compressed_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_decodes_a_torn_or_damaged_compressed_file() -> None:
     """The intact beginning of a block is decompressed, although the file has no table and the block no end."""
-    files = _read_files(_fill_standalone(monkeypatch, NoKeys())[1])
+    files = _read_files(_fill_standalone(NoKeys())[1])
     name = min(name for name in files if name.endswith(".segz"))
     half = bytes(37) + files[name][37 : len(files[name]) // 2]
     for data in (half, half + bytes(4096), half + b"\xff" * 64 + files[name][len(half) + 64 :]):

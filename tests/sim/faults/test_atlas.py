@@ -84,7 +84,7 @@ def test_senders_own_r1_stream_makes_disk_loss_unsurvivable() -> None:
     assert not assess_survivability(Plan(10, 20, lost, (*clients, Send(0, "s2", 1, replicas=1))), Setup()).survivable
 
 
-BEYOND = {"silent_corruption", "corruption", "corruption_small"}
+BEYOND = {"silent_corruption", "corruption"}
 """The scenarios that deliberately go beyond the guarantee."""
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from sim.histories.records import Failed
@@ -19,7 +21,11 @@ EARLY_CHECKPOINT = Patch(
 
 def find_failure(name: str, seed: int) -> str:
     """Return the text of the assertions that fail in one run of a scenario."""
-    return " ".join(text for each in run(SCENARIOS[name], seed).history.of(Failed) for text in each.findings)
+    return " ".join(
+        text
+        for each in run(replace(SCENARIOS[name], draw_sizes=None), seed).history.of(Failed)
+        for text in each.findings
+    )
 
 
 @pytest.mark.parametrize(
@@ -35,4 +41,4 @@ def test_stops_leave_half_an_operation_only_in_a_mutant(name: str, patch: Patch,
     """One mutant never finishes an interrupted removal, and the other writes checkpoints in the middle of an entry."""
     with apply_mutants(mutant_from_patch(patch)):
         seed = next(seed for seed in range(first, first + 20) if says in find_failure(name, seed))
-    assert [each for each in run(SCENARIOS[name], seed).result.verdicts if not each.ok] == []
+    assert [each for each in run(replace(SCENARIOS[name], draw_sizes=None), seed).result.verdicts if not each.ok] == []

@@ -1,6 +1,6 @@
 """Test cases that remove or count many messages at once, in streams of 24 messages.
 
-In a large stream, refjs removes and counts messages incrementally. The simulator scenario ``traces_small`` lowers the
+In a large stream, refjs removes and counts messages incrementally. The simulator scenario ``traces`` often lowers the
 thresholds for incremental work to a few messages, so that these small test cases exercise the incremental code.
 """
 

@@ -41,6 +41,7 @@ from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import Compression
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.steps import Steps, finish
@@ -56,28 +57,8 @@ _VERSION: Final = 3
 _CURRENT_HEAD: Final = _INDEX_MARK + encode_varint(_VERSION)
 CHECKPOINTS: Final = "checkpoint."
 """The prefix of the files in the body store's directory that hold a large index snapshot."""
-_APART_MIN: Final = 32 << 10
-"""The minimum size in bytes of a snapshot that is stored in its own file.
-
-A snapshot inside the log file would occupy disk space until the segment made from that file is deleted.
-"""
-_GATHERED_MAX: Final = 1 << 20
 _DOWNLOADED_MAX: Final = 8 << 20
 """The size in bytes at which a segment with the messages of a snapshot is completed."""
-_PAGES: Final = 8
-_MOVED: Final = 256
-"""The number of index pages to write, and of messages to move, in one step of preparing a snapshot."""
-_PARTS_MAX: Final = 64
-"""The maximum number of incremental steps for preparing one snapshot.
-
-After the last one, the snapshot is written, so that the Raft log cannot grow without limit. The next snapshot moves
-the messages that are left in a sparse segment.
-"""
-WASTE_MAX: Final = 32 << 20
-"""The amount of unused disk space, in bytes, that a replica tolerates before it reclaims space.
-
-A stream that constantly adds and removes messages always has some unused space.
-"""
 
 
 def is_index_snapshot(state: bytes) -> bool:
@@ -110,7 +91,15 @@ class GroupBodies(BodyStore):
     Without the Raft ``log``, the body store can read all its segments, but writes a copy of each new message.
     """
 
-    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None, log: DiskStore | None = None) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        directory: str,
+        cipher: Cipher | None,
+        sizes: Sizes = DEFAULT_SIZES,
+        log: DiskStore | None = None,
+    ) -> None:
+        self.sizes = sizes
         self._log = None if log is None else log.wal
         self._headroom = disk if isinstance(disk, HeadroomDisk) else None
         disk = disk if log is None else log.files
@@ -140,7 +129,7 @@ class GroupBodies(BodyStore):
         self.checkpoint_size = 0
         self.room_awaited = 0
         """The bytes of disk space that a postponed erasure needs. They are measured again after each snapshot."""
-        self.segments = Segments(disk, directory, cipher)
+        self.segments = Segments(disk, directory, cipher, sizes)
         self.stream_bodies = StreamBodies(self.segments)
         self.journal = SequenceJournal(disk, f"{directory.rpartition('/')[0]}/seqs")
         self.downloaded = b""
@@ -225,16 +214,15 @@ class GroupBodies(BodyStore):
         Return whether more steps should run before ``save_index_snapshot``.
         """
         store = replica.stream.store
-        if self._parts >= _PARTS_MAX:
+        if self._parts >= self.sizes.snapshot_steps:
             return False
         self._ensure_initialized()
         self._parts += 1
-        if paging.save_index(store, _PAGES):
+        if paging.save_index(store):
             return True
         self._sparse = self._sparse or (self.segments.usage.next_segment_to_compact() if self.reclaimer is None else 0)
-        self._emptied_to = (
-            compaction.empty_segment(store, self._sparse, self._emptied_to, _MOVED) if self._sparse else 0
-        )
+        most = self.sizes.moved_messages
+        self._emptied_to = compaction.empty_segment(store, self._sparse, self._emptied_to, most) if self._sparse else 0
         return self._emptied_to > 0
 
     def save_index_snapshot(self, replica: Replica, applied: int = 0) -> bytes:
@@ -247,7 +235,7 @@ class GroupBodies(BodyStore):
             self._sparse if self._parts or self.reclaimer is not None else self.segments.usage.next_segment_to_compact()
         )
         if sparse and (self._emptied_to or not self._parts):
-            compaction.empty_segment(replica.stream.store, sparse, self._emptied_to, _MOVED)
+            compaction.empty_segment(replica.stream.store, sparse, self._emptied_to, self.sizes.moved_messages)
         state = self._save(replica.stream.store, replica.index, applied)
         self.segments.logs.id_seqs = replica.stream.msg_id_seq_bounds()
         return state
@@ -281,7 +269,8 @@ class GroupBodies(BodyStore):
             self._headroom.reserve_for_checkpoint(len(state))
         if self._log is not None:
             self._former_checkpoint = self._log.checkpoint_file
-            self._log.checkpoint_as = f"{self._checkpoints}{number}" if len(state) >= _APART_MIN else ""
+            is_apart = len(state) >= self.sizes.inline_snapshot_bytes
+            self._log.checkpoint_as = f"{self._checkpoints}{number}" if is_apart else ""
         return state
 
     def finish_index_snapshot(self) -> None:
@@ -339,7 +328,7 @@ class GroupBodies(BodyStore):
     def has_reclaimable_space(self) -> bool:
         """Return whether the body store has disk space to reclaim."""
         usage = self.segments.usage
-        if not self.gives_back and usage.released and usage.is_wasteful(WASTE_MAX):
+        if not self.gives_back and usage.released and usage.is_wasteful(self.sizes.wasted_bytes):
             self.gives_back, self._to_empty = True, usage.segments_to_compact()
         return self.gives_back
 
@@ -355,11 +344,13 @@ class GroupBodies(BodyStore):
         """
         if not self._emptied_to:
             # The last snapshot's index pages may already fill the segment, so each snapshot empties at least one.
-            if not self._to_empty or (self._parts and self.segments.size > WASTE_MAX):
+            if not self._to_empty or (self._parts and self.segments.size > self.sizes.wasted_bytes):
                 return False
             self._sparse = self._to_empty.pop()
         self._parts = max(self._parts, 1)
-        self._emptied_to = compaction.empty_segment(replica.stream.store, self._sparse, self._emptied_to, _MOVED)
+        self._emptied_to = compaction.empty_segment(
+            replica.stream.store, self._sparse, self._emptied_to, self.sizes.moved_messages
+        )
         return True
 
     def give_back(self) -> None:
@@ -489,7 +480,7 @@ class GroupBodies(BodyStore):
     def store_body(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         self._ensure_initialized()
         location = self.stream_bodies.store_body(data, origin, label)
-        if self.segments.buffered_bytes > _GATHERED_MAX:
+        if self.segments.buffered_bytes > self.sizes.write_bytes:
             self.segments.flush()
         return location
 
@@ -515,7 +506,7 @@ class GroupBodies(BodyStore):
         self.stream_bodies.mark_all_unused()
 
 
-def open_raft_log_file(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
+def open_raft_log_file(disk: Disk, group: str, keys: Keyring, sizes: Sizes = DEFAULT_SIZES) -> EncryptedFile:
     """Return the Raft log file of ``group``, whichever known key it is encrypted with.
 
     When the log is re-encrypted with a new key, the stream's message bodies are re-encrypted too.
@@ -527,7 +518,7 @@ def open_raft_log_file(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
         if snapshot is None or not is_index_snapshot(snapshot.data):
             return checkpoint
         old, new = (
-            GroupBodies(disk, _store_directory(group, key), keys.cipher(key, group)) for key in (former, current)
+            GroupBodies(disk, _store_directory(group, key), keys.cipher(key, group), sizes) for key in (former, current)
         )
         replica, lost = old.restore(snapshot.data, DEFAULT).copy_to_body_store(new)
         if lost:
@@ -542,7 +533,12 @@ def open_raft_log_file(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
 
 
 def open_group_bodies(
-    disk: Disk, group: str, log: str, cipher: Cipher | None, store: DiskStore | None = None
+    disk: Disk,
+    group: str,
+    log: str,
+    cipher: Cipher | None,
+    store: DiskStore | None = None,
+    sizes: Sizes = DEFAULT_SIZES,
 ) -> GroupBodies:
     """Return the body store for the Raft log file ``log``, and delete body stores encrypted with other keys.
 
@@ -553,7 +549,7 @@ def open_group_bodies(
     for name in disk.list(f"{group}/shelf"):
         if not name.startswith(f"{directory}/"):
             disk.remove(name)
-    return GroupBodies(disk, directory, cipher, store)
+    return GroupBodies(disk, directory, cipher, sizes, store)
 
 
 def _store_directory(group: str, key: str) -> str:

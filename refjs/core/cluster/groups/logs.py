@@ -42,6 +42,7 @@ from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import ClosedLog, Log
 from refjs.core.storage.store_format import MARKERS, STANDALONE_META
 from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import decode_stream_config
@@ -132,13 +133,14 @@ class EarlyProbes:
 class ClusterLogs(Logs):
     """Opens the logs of this server's Raft groups and manages the groups."""
 
-    def __init__(
-        self, options: ClusterOptions, disk: Disk, keys: Keyring, roster: Roster, rng: Rng, now: Nanos
+    def __init__(  # noqa: PLR0913, PLR0917 - the logs need each of them before any is opened
+        self, options: ClusterOptions, disk: Disk, keys: Keyring, roster: Roster, rng: Rng, now: Nanos, sizes: Sizes
     ) -> None:
         """Initialize without opening any group.
 
         Raise ``WrongKey``, without modifying any file, if a log needs an encryption key that is not available.
         """
+        self.sizes = sizes
         self._keys = keys
         self._roster = roster
         self._options = options
@@ -194,7 +196,7 @@ class ClusterLogs(Logs):
         # re-encrypted when the stream is opened.
         except (NotAllowed, Unreadable):
             groups = {META}
-        logs = [open_raft_log_file(self.disk, group, self._keys) for group in sorted(groups)]
+        logs = [open_raft_log_file(self.disk, group, self._keys, self.sizes) for group in sorted(groups)]
         for log in logs:
             with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
                 log.check()
@@ -225,9 +227,10 @@ class ClusterLogs(Logs):
         except Unreadable as failure:
             self._forget_group(assignment.group)  # The next attempt opens the Raft log again.
             self.unreadable.record_closing(assignment.group, self.now)
-            return build_unreadable_log(str(failure)), Replica(config, assignment.timestamp, profile)
+            log = build_unreadable_log(str(failure))
         except (NotAllowed, WrongKey) as error:
-            return self._take_stream_offline(assignment, error), Replica(config, assignment.timestamp, profile)
+            log = self._take_stream_offline(assignment, error)
+        return log, Replica(config, assignment.timestamp, profile, None, self.sizes)
 
     def close_group(self, assignment: AssignStream) -> None:
         self._forget_group(assignment.group)
@@ -302,7 +305,7 @@ class ClusterLogs(Logs):
             self._founders.add(group, assignment, self.now)
         self._founders.forget_unopened_stream(assignment.group)
         self.follow(assignment)
-        replica = Replica(config, assignment.timestamp, profile, group.body_store)
+        replica = Replica(config, assignment.timestamp, profile, group.body_store, self.sizes)
         if is_initial_member and not files and not is_new:
             self._report_lost_store(assignment, replica)
         return log, replica
@@ -544,9 +547,11 @@ class ClusterLogs(Logs):
     def _open_raft_group(
         self, name: str, servers: list[ServerId], *, is_new: bool = False, is_memory: bool = False
     ) -> Group:
-        file, cipher = open_raft_log_file(self._disk, name, self._keys).open_with_current_key()
+        file, cipher = open_raft_log_file(self._disk, name, self._keys, self.sizes).open_with_current_key()
         memory_files = MemoryStreamFiles(self._disk, name, file, cipher) if is_memory else None
-        store = DiskStore(memory_files or self._disk, name, (file, cipher), state_elsewhere=name != META)
+        store = DiskStore(
+            memory_files or self._disk, name, (file, cipher), state_elsewhere=name != META, sizes=self.sizes
+        )
         store.wal.is_replaceable = (
             self.replaces_unreadable_metadata if name == META else self.unreadable.is_repairable(name)
         )
@@ -584,7 +589,7 @@ class ClusterLogs(Logs):
         group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
         if name != META:
             group.memory_files = memory_files
-            group.body_store = open_group_bodies(self._disk, name, file, cipher, store)
+            group.body_store = open_group_bodies(self._disk, name, file, cipher, store, self.sizes)
         self.groups[name] = group
         group.schedule_processing()
         return group

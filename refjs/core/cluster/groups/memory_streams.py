@@ -152,7 +152,7 @@ class MemoryStreamFiles:
             self._disk.sync_now()
 
     def _write_restart_log(self, raft: Raft, replica: Replica) -> None:
-        empty = Replica(replica.stream.config, replica.stream.created, replica.profile)
+        empty = Replica(replica.stream.config, replica.stream.created, replica.profile, None, replica.sizes)
         empty.revision = replica.revision
         snapshot = Snapshot(raft.last_index + 1, raft.term, raft.members, empty.snapshot())
         self._consumers, self._changed, self._is_outdated = set(), [], False

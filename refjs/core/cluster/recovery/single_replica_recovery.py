@@ -122,7 +122,9 @@ class SingleReplicaRecovery:
         snapshot, entries = remains
         try:
             commands = [entry.data for entry in entries if entry.kind is EntryKind.NORMAL]
-            replica, lost = rebuild_from_truncated_snapshot(snapshot.data, commands, self._engine.profile)
+            replica, lost = rebuild_from_truncated_snapshot(
+                snapshot.data, commands, self._engine.profile, self._engine.options.sizes
+            )
         except CorruptData:
             return None
         newest = entries[-1] if entries else snapshot

@@ -32,6 +32,7 @@ from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED
 from refjs.core.stream.store import MessageStore
 from refjs.core.subject.grammar import ANY_REST
 from refjs.core.types.config import NOT_IN_NAME, StreamConfig
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import StreamState
@@ -46,8 +47,6 @@ Empty subject tokens are allowed, because subject transforms can produce them (S
 """
 _CONSUMERS: Final = b"consumers/"
 _PIECE: Final = 1 << 18
-_PART: Final = 1 << 20
-"""The approximate number of message bytes that a restore puts into one log entry. A log entry can be larger."""
 
 
 @final
@@ -142,7 +141,7 @@ def _encode_consumer_backup_json(replica: Replica, consumer: Consumer) -> Steps[
     for seq in consumer.exhausted:
         backup.redelivered[seq] = consumer.deliveries.get(seq, 1)
         yield 1
-    return (yield from consumer_backup_json(backup))
+    return (yield from consumer_backup_json(backup, replica.sizes))
 
 
 @final
@@ -152,12 +151,14 @@ class BackupReader:
     If the backup is invalid, ``fault`` holds an error message in nats-server's wording.
     """
 
-    def __init__(self, config: StreamConfig, profile: Profile) -> None:
+    def __init__(self, config: StreamConfig, profile: Profile, sizes: Sizes = DEFAULT_SIZES) -> None:
         self.fault = ""
         self.bytes = 0
         """The total size in bytes of the messages that have been parsed so far."""
         self._config = config
         self._profile = profile
+        self._entry_size = sizes.write_bytes
+        """The approximate number of message bytes in one log entry. A log entry can be larger."""
         self._frames = S2Reader()
         self._archive = ArchiveReader()
         self._last_seq = -1
@@ -237,7 +238,7 @@ class BackupReader:
 
     def take_entry_if_full(self, now: Nanos) -> RestorePart | None:
         """Remove and return the parsed messages if there are enough for one log entry, and otherwise return None."""
-        if self._size < _PART:
+        if self._size < self._entry_size:
             return None
         messages, self._messages, self._size = self._messages, [], 0
         return RestorePart(messages, messages[-1].seq, [], now, more=True)

@@ -109,7 +109,7 @@ class Restore:
         self._client = client
         self._started = engine.now
         self._received = 0
-        self._backup = BackupReader(config, engine.profile)
+        self._backup = BackupReader(config, engine.profile, engine.options.sizes)
         self._open = 0
         """The number of backup parts that have been submitted to the new stream but are not yet stored."""
         self._replies: list[Subject] = []
@@ -174,7 +174,7 @@ class Restore:
     def _fail_restore(self, error: ApiError) -> None:
         """Fail the restore, and release the part of the backup that is in memory."""
         self._refused = error
-        self._backup = BackupReader(self._config, self._engine.profile)
+        self._backup = BackupReader(self._config, self._engine.profile, self._engine.options.sizes)
 
     def _continue_after_part_stored(self) -> None:
         self._open -= 1

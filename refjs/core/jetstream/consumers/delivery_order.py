@@ -23,8 +23,6 @@ _GAP_MIN: Final[Nanos] = MILLISECOND
 """A consumer that replays messages at their original speed does not delay a message if the interval since the previous
 message is this short or shorter.
 """
-RUN_MIN: Final = 8
-"""Fewer messages than this are cheaper to read one by one."""
 _RUN_MAX: Final = 256
 _SPARSE: Final = 4
 """Runs save nothing if fewer than one in this many messages match the consumer's filters."""
@@ -207,9 +205,13 @@ class DeliveryOrder:
         """Return how many messages ``take_run`` may take now, or 0. Call it directly after ``take``."""
         consumer = self.consumer
         most = min(consumer.num_pending - self._new, _RUN_MAX) if self._is_new and self._takes_runs else 0
-        if most >= RUN_MIN and consumer.config.ack_policy is not AckPolicy.NONE and consumer.config.max_ack_pending > 0:
+        if (
+            most >= self.store.delivery_run
+            and consumer.config.ack_policy is not AckPolicy.NONE
+            and consumer.config.max_ack_pending > 0
+        ):
             most = min(most, consumer.config.max_ack_pending - len(consumer.pending) - self._new)
-        return most if most >= RUN_MIN else 0
+        return most if most >= self.store.delivery_run else 0
 
     def take_run(self, most: int, room: int = -1, overhead: int = 0) -> list[StoredMessage]:
         """Add up to ``most`` new messages to the batch at once, instead of calling ``peek`` and ``take`` for each.

@@ -28,9 +28,10 @@ from typing import Final, final
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.consumer.request_queue import UNBOUNDED, PullRequest, RoundRobin, WaitQueue
 from refjs.core.jetstream.consumers.delivery import Changes, Decision
-from refjs.core.jetstream.consumers.delivery_order import RUN_MIN, DeliveryOrder
+from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.core.jetstream.consumers.priority_groups import Pin, PriorityGroups, effective_policy
 from refjs.core.types.config import PriorityPolicy
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import Nanos, Subject
@@ -51,8 +52,9 @@ class Waiting:
         rng: Rng,
         *,
         ack_prefix_size: int = 0,
+        sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
-        self.queue = WaitQueue()
+        self.queue = WaitQueue(sizes)
         self.pin = Pin()
         self.groups: PriorityGroups | None = None
         """The priority policy that selects the next request, or None if the consumer has no priority groups."""
@@ -173,7 +175,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
             decision.after.append((request.reply, status(b"409 Batch Completed", request)))  # CON-PUL-005
         elif request.bytes_left == 0 and request.waiting:
             queue.remove_request(request)
-        elif tries_runs and request.batch > RUN_MIN:
+        elif tries_runs and request.batch > order.store.delivery_run:
             tries_runs = _serve_run(decision, order, waiting)
 
 
@@ -191,7 +193,7 @@ def _serve_run(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bo
     if order.is_blocked is not None and any(order.is_blocked(each.reply) for each in requests):
         return False
     most = min(most, (min([each.batch for each in requests]) - 1) * len(requests))
-    if most >= RUN_MIN:
+    if most >= order.store.delivery_run:
         messages = order.take_run(most, order.limits.size - order.size)
         served = queue.serve_in_turn(len(messages))
         decision.messages += messages

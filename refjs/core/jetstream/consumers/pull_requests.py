@@ -118,7 +118,7 @@ class PullRequests(DeliveryService):
         self._consumer = consumer
         self._changes = changes
         self._advisories = Advisories(engine, account, stream)
-        self._waiting = Waiting(consumer, account.has_interest, engine.rng)
+        self._waiting = Waiting(consumer, account.has_interest, engine.rng, sizes=engine.options.sizes)
         self.update_ack_subject_format(stream)
         self._queue = self._waiting.queue
         self.pin = self._waiting.pin

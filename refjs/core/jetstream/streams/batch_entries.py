@@ -25,17 +25,18 @@ from refjs.core.stream.entries import Duplicate, Publish, Refused, with_timestam
 from refjs.core.stream.store import stored_size
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.json_text import quote
 from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_7
 from refjs.core.types.units import Nanos, Seq, Subject
 
 
-def choose_entry_ends(log: Log[GroupEntry], messages: list[Publish]) -> list[int]:
+def choose_entry_ends(log: Log[GroupEntry], messages: list[Publish], sizes: Sizes) -> list[int]:
     """Split consecutive plain messages into log entries, and return the end position of each entry."""
     size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
     if not log.can_accept_all_publishes(len(messages), size):
         return list(range(1, len(messages) + 1))
-    return publish_batch_boundaries(messages) if log.must_keep_entries_small() else [len(messages)]
+    return publish_batch_boundaries(messages, sizes) if log.must_keep_entries_small() else [len(messages)]
 
 
 def make_batch_entry(stream: Stream, messages: list[Publish], timestamp: Nanos) -> PublishBatch | ApiError:

@@ -218,7 +218,7 @@ class DirectGet:
     def _find_last_message_per_subject(self, patterns: list[Subject], limit: Seq) -> Steps[list[Seq]]:
         store, found = self._stream.store, set[Seq]()
         for pattern in dict.fromkeys(patterns):
-            for chunk in store.subjects.scan(pattern):
+            for chunk in store.subjects.scan(pattern, store.sizes.chunk):
                 for chain in [store.subjects.values[subject] for subject in chunk]:
                     message: StoredMessage | None = chain.newest if chain.oldest_seq <= limit else None
                     while message is not None and message.seq > limit:

@@ -13,9 +13,8 @@ from refjs.core.stream.store import stored_size
 from refjs.core.types.config import Discard, StreamConfig
 from refjs.core.types.message import Message
 
-_HELD_MAX: Final = 4096
 _HELD_BYTES_MAX: Final = 32 << 20
-"""If more publishes or bytes wait, the removal skips its remaining steps. No message is dropped."""
+"""If more bytes or more than ``cached_messages`` publishes wait, the removal skips its steps. None is dropped."""
 _OVERHEAD: Final = 1024
 """The bytes that a waiting publish counts in addition to its body."""
 _ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
@@ -59,7 +58,8 @@ class HeldPublishes:
         self._bytes = 0
 
     def _limit_backlog(self) -> None:
-        if self._awaited.end and (len(self.messages) > _HELD_MAX or self._bytes > _HELD_BYTES_MAX):
+        most = self._host.engine.options.sizes.cached_messages
+        if self._awaited.end and (len(self.messages) > most or self._bytes > _HELD_BYTES_MAX):
             self._awaited.is_urgent = True
             self._awaited.is_overfull |= self._bytes > _HELD_BYTES_MAX
 

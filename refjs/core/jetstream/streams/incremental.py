@@ -198,7 +198,7 @@ def resume_removal(
 def _convert_purge_keep_to_seq(store: MessageStore, entry: Purge) -> Steps[Purge]:
     """Convert a filtered purge with ``keep`` into an equivalent purge that stops at the oldest retained message."""
     newest: list[Seq] = []
-    for chunk in store.subjects.scan(entry.subject):
+    for chunk in store.subjects.scan(entry.subject, store.sizes.chunk):
         for subject in chunk:
             if len(newest) < entry.keep:
                 heappush(newest, store.subjects.values[subject].newest_seq)
@@ -231,7 +231,7 @@ def _should_purge_in_one_entry(store: MessageStore, entry: Purge, few: int) -> S
     if entry.subject in _EVERY_SUBJECT:
         return len(store) - entry.keep <= few or 0 < entry.seq < store.first_seq + few
     count = 0
-    for chunk in store.subjects.scan(entry.subject):
+    for chunk in store.subjects.scan(entry.subject, store.sizes.chunk):
         count += sum([store.subjects.values[subject].count for subject in chunk])
         if count > few:
             return False
@@ -364,7 +364,8 @@ def _has_many_over_limit(stream: SweptStream, config: StreamConfig, limit: Limit
     few, count, allowed = _count_few(stream), 0, config.max_msgs_per_subject
     if limit is not Limit.PER_SUBJECT:
         return _count_oldest_over_limit(stream, config, limit, few + 1) > few
-    for chunk in split_into_chunks(stream.replica.stream.store.subjects.values.values()):
+    store = stream.replica.stream.store
+    for chunk in split_into_chunks(store.subjects.values.values(), store.sizes.chunk):
         count += sum([chain.count - allowed for chain in chunk if chain.count > allowed])
         if count > few:
             return True

@@ -45,7 +45,7 @@ from refjs.core.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.core.types.steps import CHUNK, Steps, split_into_chunks
+from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Seq
 
 
@@ -83,21 +83,21 @@ def finish_entry(
     host: ServedStream, index: int, entry: GroupEntry, before: Seq, steps: Steps[GroupOutcome]
 ) -> Steps[None]:
     """Run the steps of an entry, and the parts of its follow-up that grow with the number of removed messages."""
-    replica = host.replica
+    replica, few = host.replica, host.replica.sizes.chunk
     outcome = yield from steps
-    if len(replica.terminated) > CHUNK:
-        for chunk in split_into_chunks(replica.terminated):
+    if len(replica.terminated) > few:
+        for chunk in split_into_chunks(replica.terminated, few):
             publish_terminated(chunk, host.consumers, entry, outcome)
             yield 4 * len(chunk)
         replica.terminated.clear()
     markers = outcome.markers if isinstance(outcome, Removed) else []
-    for marker in markers[:-CHUNK]:
+    for marker in markers[:-few]:
         _on_marker_stored(host, marker)
         yield 2
     while replica.erased:
         yield from host.log.erase(replica.erased.pop())
     host.follow_up_entry(index, entry, before, outcome)
-    for marker in markers[-CHUNK:]:
+    for marker in markers[-few:]:
         _on_marker_stored(host, marker)
 
 

@@ -147,7 +147,7 @@ class StreamHost(ServedStream):
         self._acks = PubAcks(engine, account, config.name)
         self._batch_acks = BatchAcks(self._acks.prefix, self._acks.send_raw, self._acks.send_error)
         self._buffer = PublishBuffer(
-            engine.router, self._propose_messages, lambda row: choose_entry_ends(self.log, row)
+            engine.router, self._propose_messages, lambda row: choose_entry_ends(self.log, row, self.replica.sizes)
         )
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
@@ -182,7 +182,7 @@ class StreamHost(ServedStream):
         stream, self.log = self.replica.stream, build_unreadable_log(read_error)
         self.stop_serving()
         self._acks.forget()
-        self.replica = Replica(stream.config, stream.created, self.engine.profile)
+        self.replica = Replica(stream.config, stream.created, self.engine.profile, None, self.replica.sizes)
         stream.free_memory()
         self.engine.free_discarded_messages(stream.store.discarded)
 

@@ -14,7 +14,6 @@ from refjs.core.storage.compressed_disk import SUFFIX
 from refjs.core.storage.log_segments import offset_in_file
 from refjs.core.storage.records import OVERHEAD
 from refjs.core.storage.segments import Segments
-from refjs.core.stream import store as message_store
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
@@ -103,7 +102,7 @@ def check_resources(servers: Servers) -> None:
         assert not [what for each in history.of(LeaksChecked) for what in each.needless], history.records
         files = [each for each in servers.drives[name].list("") if "/S-" in each]
         assert len(files) <= _FILES_MIN + store.bytes // _BYTES_PER_FILE, f"{len(files)} files for {store.bytes} bytes"
-        assert len(store.cached) <= message_store.CACHED_MAX
+        assert len(store.cached) <= store.sizes.cached_messages
 
 
 def places_of(servers: Servers, name: str) -> dict[int, list[Place]]:

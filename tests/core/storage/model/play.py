@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from contextlib import nullcontext
 from typing import Final
 from unittest.mock import patch
 
@@ -12,7 +11,6 @@ from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import STREAM
 from refjs.conform.traces.trace import MARK, Request, Trace
 from refjs.core.storage import segment_names
-from sim.deployments.small_sizes import small_sizes
 from tests.core.storage.model import judge
 from tests.core.storage.model.faults import Faults
 from tests.core.storage.model.schedule import END, Schedule
@@ -40,7 +38,7 @@ def play(trace: Trace, schedule: Schedule) -> None:
     features = schedule.deployment.features
     few = _NUMBERS * (3 if "small_sizes" in features else 1)
     numbers = patch.object(segment_names, "NUMBER_MAX", few if "wrap" in features else segment_names.NUMBER_MAX)
-    with small_sizes() if "small_sizes" in features else nullcontext(), numbers:
+    with numbers:
         run = Faults(schedule.deployment)
         try:
             _play_steps(run, deque(writes_of(trace)), schedule)

@@ -57,7 +57,7 @@ class Servers(ClusterNet):
     def start(self, name: str) -> Node:
         self.failing[name] = self.drives[name]
         if not self.is_cluster:
-            options = BrokerOptions(server_name=name, sync_always=self.sync_always, turn=self._turn)
+            options = BrokerOptions(server_name=name, sync_always=self.sync_always, turn=self._turn, sizes=self._sizes)
             broker = Broker(options, now=self.now, seed=self._rng.next64(), disk=self.drives[name], keys=self.keys)
             self.nodes[name] = cast("Node", Standalone(broker))
             return self.nodes[name]

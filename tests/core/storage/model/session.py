@@ -15,10 +15,12 @@ from msgspec.structs import replace
 
 from refjs.conform.traces.trace import MARK, Request
 from refjs.core.engine.turn import TurnLimits
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from sim.deployments.keys import Keys
+from sim.deployments.small_sizes import SMALL_SIZES
 from sim.world.disk import Fate
 from tests.core.storage.model import judge
 from tests.core.storage.model.contents import MODELLED_HEADERS, UNMODELLED_SETTINGS, Contents, Message
@@ -53,6 +55,7 @@ class Session:
             keys.rotate_key()
         options = {name: getattr(deployment, name) for name in ("compact_entries", "retain_entries")}
         options["turn"] = TurnLimits(work=2, size=256) if deployment.short_turns else TurnLimits()
+        options["sizes"] = SMALL_SIZES if "small_sizes" in self.features else DEFAULT_SIZES
         options |= {"capacity": CAPACITY if "full_disk" in self.features else -1, "sync_always": deployment.sync_always}
         self.servers = Servers(deployment.servers, deployment.seed, keys, options)
         self.model = Contents()
