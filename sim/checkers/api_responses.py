@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.support.wording import join_with_and
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import election_deadline
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
 from sim.histories.records import Reanswered, VectorPlayed
-from sim.wording import join_with_and
 
 M5: Final = "every conformance vector and every trace gets the expected responses"
 M7: Final = "each request gets only one response"

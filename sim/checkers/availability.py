@@ -13,12 +13,12 @@ from itertools import groupby
 from typing import Final, NamedTuple, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.support.wording import join_with_and
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import ENDS_LEAD, had_discard_new_limit, was_move_or_scale_requested
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.faults import Bridge, Partition
 from sim.histories.records import Action, Logged, Mark, Marked
-from sim.wording import join_with_and
 
 L6: Final = "a connected majority of healthy servers elects a leader and serves while faults are active"
 

@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import asdict, replace
 
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.wording import join_with_and
 from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.consumer_limits import pause_intervals
 from sim.checkers.delivery_order import deliveries_by_consumer
@@ -30,7 +31,6 @@ from sim.histories.records import (
     StreamInfoSeen,
     StreamTerms,
 )
-from sim.wording import join_with_and
 from sim.world.world import NEVER
 
 C11: Final = "a message is not redelivered before its ack wait or NAK delay has elapsed"

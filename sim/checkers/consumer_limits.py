@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.wording import format_count
 from sim.checkers.consumer_acks import first_ack_times, seqs_possibly_at_max_deliver
 from sim.checkers.delivery_order import earliest_send_times
 from sim.checkers.evidence import Evidence, describe_delivery, describe_pull_request, describe_reported_value
@@ -12,7 +13,6 @@ from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline, had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, ConsumerTerms, Delivered, FloorSeen, Mark, Outcome, Pulled, PullEnded
-from sim.wording import format_count
 from sim.world.world import NEVER
 
 C5: Final = "consumers respect max_deliver, max_ack_pending, max_waiting, and each pull's batch size and expiry"

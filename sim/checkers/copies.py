@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from typing import Final, final
 
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.wording import format_count
 from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence
 from sim.checkers.expectations import Removals
 from sim.checkers.origins import Origin, may_remove_after_copy, mirror_and_source_origins, required_copy_cutoff_time
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
 from sim.histories.records import Action, Observed, Outcome
-from sim.wording import format_count
 from sim.world.world import NEVER
 
 P12: Final = "a mirror or sourcing stream has each message of its origin exactly once, in order"

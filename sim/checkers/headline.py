@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from refjs.support.exit_codes import Exit
+from refjs.support.wording import format_count, join_with_and
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.scope import was_property_checked
 from sim.checkers.verdict import CheckResult, Kind
-from sim.wording import format_count, join_with_and
 
 HARMS: Final[Mapping[str, str]] = {
     "assertion": "an assertion of the application failed",

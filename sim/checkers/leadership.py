@@ -10,11 +10,11 @@ from typing import Final
 from refjs.core.cluster.clients.handover import PAUSE_TIMEOUT
 from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MILLISECOND, Nanos
+from refjs.support.wording import format_count
 from sim.checkers.evidence import DELETIONS, Evidence, Publish, describe_pull_request
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
 from sim.plans.actions import Backup, Converse, Meddle, Play, Survey
-from sim.wording import format_count
 from sim.world.world import NEVER
 
 R1: Final = "at most one server leads a group in a term"

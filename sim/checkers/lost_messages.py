@@ -13,6 +13,7 @@ from itertools import zip_longest
 from typing import Final
 
 from refjs.core.types.units import Seq
+from refjs.support.wording import format_count, join_with_and
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test, may_be_purged_late
 from sim.checkers.leadership import had_time_to_recover
@@ -21,7 +22,6 @@ from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.plans.actions import TRACE_PREFIX, Backup, Converse, Play, Send, Survey, Vary
-from sim.wording import format_count, join_with_and
 
 _DIGEST_SHOWN: Final = 16
 ELSEWHERE: Final = "it was published to"

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from refjs.core.types.units import Nanos
+from refjs.support.wording import format_count
 from sim.checkers.evidence import (
     CREATIONS,
     DELETIONS,
@@ -15,7 +16,6 @@ from sim.checkers.evidence import (
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
-from sim.wording import format_count
 
 M1: Final = "a stream or consumer whose creation was acknowledged does not disappear"
 M2: Final = "only one of several conflicting create requests succeeds, and identical requests all succeed"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.wording import format_count
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
 from sim.faults.disks import CORRUPTIONS
 from sim.histories.records import Logged, Mark, Observed, Outcome
-from sim.wording import format_count
 
 P5: Final = "messages published on one connection are stored in the order in which they were sent"
 P7: Final = "if several publishes expect the same last sequence, at most one is stored"

@@ -8,11 +8,11 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.units import SECOND, Nanos
+from refjs.support.wording import format_count
 from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import REFERENCE, CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
-from sim.wording import format_count
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
 """How long a leader may still count a follower's acknowledgement after that follower loses its disk."""

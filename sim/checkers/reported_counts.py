@@ -11,6 +11,7 @@ from collections import Counter
 from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.core.types.units import MILLISECOND, Nanos, Seq
+from refjs.support.wording import format_count
 from sim.checkers.delivery_order import deliveries_by_consumer
 from sim.checkers.evidence import (
     CREATIONS,
@@ -35,7 +36,6 @@ from sim.histories.records import (
     Pulled,
     StreamInfoSeen,
 )
-from sim.wording import format_count
 from sim.world.world import NEVER
 
 P13: Final = "message timestamps never decrease along a stream, and a message's timestamp never changes"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from refjs.support.wording import format_count
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Verdict
-from sim.wording import format_count
 
 _NO_PUBLISH: Final = "no publish was acknowledged"
 _NO_DELIVERY: Final = "no delivery to a consumer was recorded"

@@ -7,13 +7,13 @@ from typing import Final, final
 
 from refjs.core.subject.grammar import matches
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.wording import format_count
 from sim.checkers.evidence import Evidence, Publish, Request, describe_info_request, describe_reported_value
 from sim.checkers.leadership import election_deadline
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized, StreamInfoSeen, StreamTerms
 from sim.plans.actions import AddStream, Examination, Send, Vary
-from sim.wording import format_count
 from sim.world.world import NEVER
 
 P8: Final = "no stream exceeds its limits"

@@ -8,10 +8,10 @@ import msgspec
 
 from refjs.core.types.units import Nanos
 from refjs.core.wire.client import MsgReceived
+from refjs.support.wording import truncate_for_quote
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response
-from sim.wording import truncate_for_quote
 from sim.world.scheduler import Scheduler
 
 T = TypeVar("T")

@@ -18,6 +18,7 @@ from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
 from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import escape_control_chars, make_console
+from refjs.support.wording import format_count
 from sim.app.timeline import timeline
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
@@ -27,7 +28,6 @@ from sim.scenarios.application import list_disabled_guarantees, parse_setup
 from sim.scenarios.scenario import Run
 from sim.search.applications import Application, Observations, load_and_play_seed, load_application_once
 from sim.search.workers import open_workers
-from sim.wording import format_count
 from sim.world.setup import Setup
 
 _SEEDS: Final = 100

@@ -19,6 +19,7 @@ from refjs.search.run import SearchRun
 from refjs.search.signals import defer_signals
 from refjs.support.headline import COLORS
 from refjs.support.terminal import Progress, escape_control_chars, make_console
+from refjs.support.wording import format_count
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Kind, seconds
 from sim.commands.verdict_table import judge_runs
@@ -29,7 +30,6 @@ from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import complete, with_profile
 from sim.search.campaigns.results import Results, Row
 from sim.search.campaigns.runner import campaign
-from sim.wording import format_count
 from sim.world.releases import Release
 
 SEEDS: Final = 100

@@ -26,10 +26,10 @@ from refjs.support.internal_error import InternalError
 from refjs.support.release_names import find_release
 from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.vocabulary import Options, make_count_parser
+from refjs.support.wording import join_with_and
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
-from sim.wording import join_with_and
 from sim.world.releases import Release
 
 SEEDS_MAX: Final = 10_000_000

@@ -20,6 +20,7 @@ from refjs.support.bad_input import BadInputError
 from refjs.support.core_build import COMPILED
 from refjs.support.headline import COLORS
 from refjs.support.terminal import Progress, escape_control_chars, make_console
+from refjs.support.wording import format_count
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Kind
 from sim.commands.verdict_table import judge_runs
@@ -29,7 +30,6 @@ from sim.search.exploration.mutators import SHARES
 from sim.search.exploration.reach import measure_reach
 from sim.search.exploration.search import Execution, explore, generate_plans
 from sim.search.shrinking import plan_size
-from sim.wording import format_count
 
 
 def run_exploration(args: Namespace) -> int:

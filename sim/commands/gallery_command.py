@@ -13,12 +13,12 @@ from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.headline import print_headline
 from refjs.support.terminal import Progress, make_console
+from refjs.support.wording import format_count, join_with_and
 from sim.checkers.headline import describe_harm
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import Reproduction, show
-from sim.wording import format_count, join_with_and
 
 AS_EXPECTED: Final = {True: Text("as expected", style="green"), False: Text("not as expected", style="bold red")}
 

@@ -23,6 +23,7 @@ from refjs.support.exit_codes import Exit
 from refjs.support.headline import print_headline
 from refjs.support.input_files import DOCUMENT_MAX, RECORDS_MAX, read_text_file
 from refjs.support.terminal import Progress, escape_control_chars, make_console
+from refjs.support.wording import format_count
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.headline import choose_exit_code_of_run, describe_failure, describe_result
 from sim.checkers.verdict import CheckResult, Kind
@@ -37,7 +38,6 @@ from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run, generate_plan, promised, run, with_profile
 from sim.search.shrinking import Progress as Shrunk
 from sim.search.shrinking import plan_size, shrink
-from sim.wording import format_count
 
 _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.support.wording import format_count
 from sim.real.search.scheduler import Search
-from sim.wording import format_count
 
 _PLANS_NEEDED: Final = 20
 _UNDECIDED_MAX: Final = 0.1

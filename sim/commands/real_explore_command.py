@@ -24,6 +24,7 @@ from refjs.search.workers import Pool, ProcessPool
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.terminal import Progress, escape_control_chars
+from refjs.support.wording import format_count, join_with_and
 from sim.checkers.verdict import SEVERITY
 from sim.commands.real_coverage import describe_coverage, list_doubts
 from sim.commands.verdict_table import judge_failure
@@ -37,7 +38,6 @@ from sim.real.search.findings import Finding
 from sim.real.search.load import LoadGauge
 from sim.real.search.scheduler import Play, Search, run_play
 from sim.real.search.trials import Trial, detect_server_version
-from sim.wording import format_count, join_with_and
 
 _CLUSTERS_PER_CORE: Final = 12
 _CLUSTERS_MAX: Final = 48

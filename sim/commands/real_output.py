@@ -8,13 +8,13 @@ from rich.text import Text
 
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.support.terminal import escape_control_chars, make_console
+from refjs.support.wording import format_count
 from sim.checkers.verdict import CheckResult
 from sim.commands.verdict_table import print_verdict
 from sim.faults import describe
 from sim.histories.records import Invoked
 from sim.real.report import Report
 from sim.real.runner import RealRun
-from sim.wording import format_count
 
 
 def real_run_as_dict(real: RealRun) -> dict[str, object]:

@@ -12,6 +12,7 @@ from rich.text import Text
 from refjs.core.types.units import SECOND
 from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import Progress, escape_control_chars, make_console
+from refjs.support.wording import format_count
 from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result
@@ -29,7 +30,6 @@ from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_profile
-from sim.wording import format_count
 
 _PICTURES: Final = (".png", ".svg", ".pdf")
 _OUTPUTS: Final = ("save_plan", "history", "picture", "report")

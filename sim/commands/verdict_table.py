@@ -13,11 +13,11 @@ from rich.text import Text
 from refjs.search.verdict import Verdict as SearchVerdict
 from refjs.support.headline import COLORS, print_headline
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import format_count
 from sim.checkers.headline import choose_exit_code, describe_failure, describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import SEVERITY, CheckResult, Kind, Verdict
 from sim.histories.history import History
-from sim.wording import format_count
 
 
 def judge_failure(kind: Kind, violated: Iterable[str]) -> SearchVerdict:

@@ -7,11 +7,11 @@ from functools import partial
 from typing import Final, assert_never, final
 
 from refjs.core.types.units import MILLISECOND
+from refjs.support.wording import format_count
 from sim.faults.networks import Partition
 from sim.faults.processes import Kill, Pause, PowerFailure
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import Count, Millis, Number, PositiveMillis
-from sim.wording import format_count
 from sim.world.cues import Cue
 from sim.world.disk import Fate
 from sim.world.server import Server

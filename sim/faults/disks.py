@@ -6,10 +6,10 @@ from functools import partial
 from typing import Final, final
 
 from refjs.core.types.units import MILLISECOND, Nanos
+from refjs.support.wording import format_count
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host
 from sim.histories.records import Mark
 from sim.limits import Count, Millis, Repeats
-from sim.wording import format_count
 from sim.world.disk import Fate
 from sim.world.disk_corruption import (
     FileClass,

@@ -7,10 +7,10 @@ from functools import partial
 from typing import final
 
 from refjs.core.types.units import MICROSECOND, MILLISECOND
+from refjs.support.wording import join_with_and
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis
-from sim.wording import join_with_and
 from sim.world.network import Pair, between, both_ways
 from sim.world.setup import Ppm
 

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Final, final
 
 from refjs.core.account.config import GLOBAL
+from refjs.support.wording import join_with_and
 from sim.faults.targets import (
     LEADER,
     FaultBase,
@@ -19,7 +20,6 @@ from sim.faults.targets import (
 )
 from sim.histories.records import Action, Mark, Requested
 from sim.limits import Millis, Token
-from sim.wording import join_with_and
 
 _OPERATOR: Final = "operator"
 """The client name under which histories record operator requests."""

@@ -7,10 +7,10 @@ from functools import partial
 from typing import final
 
 from refjs.core.types.units import MICROSECOND, Nanos
+from refjs.support.wording import format_count, join_with_and
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis, Number, PositiveMillis
-from sim.wording import format_count, join_with_and
 from sim.world.disk import Fate
 from sim.world.releases import Release
 from sim.world.server import ProcessState

@@ -13,6 +13,7 @@ from itertools import pairwise, takewhile
 from typing import Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.support.wording import format_count, join_with_and
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals, merge_fault_intervals
 from sim.analysis.kills import kill_kind
 from sim.analysis.lanes import Role, Span, groups, lanes
@@ -25,7 +26,6 @@ from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Quieted, Requested
 from sim.plans.actions import Converse, Play, describe_action
 from sim.plans.plan import Plan, plan_of
-from sim.wording import format_count, join_with_and
 from sim.world.world import NEVER
 
 INCIDENTS_MAX: Final = 9

@@ -12,8 +12,8 @@ from typing import Annotated, Final, TypeAlias, final
 
 import msgspec
 
+from refjs.support.wording import format_count
 from sim.limits import Count, HeaderText, Millis, Name, Number, Padding, PositiveMillis, Repeats, Text, Token
-from sim.wording import format_count
 
 STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"

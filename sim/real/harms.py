@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, TypeGuard, final
 import msgspec
 
 from refjs.core.cluster.groups.logs import META
+from refjs.support.wording import format_count, join_with_and
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.leadership import election_deadline, leaders_at
@@ -24,7 +25,6 @@ from sim.histories.history import History
 from sim.histories.records import Completed, Outcome, Pulled, Sized
 from sim.real.deletions import correct_stream_deletions
 from sim.scenarios.run_checks import check_run
-from sim.wording import format_count, join_with_and
 from sim.world.world import NEVER
 
 

@@ -14,6 +14,7 @@ import msgspec
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import join_with_and
 from sim.pictures.story import describe_real_run_steps
 from sim.plans.plan import KnownFailure
 from sim.real.causes import list_fault_kinds_and_features
@@ -21,7 +22,6 @@ from sim.real.final_state import END_OF_RUN
 from sim.real.harms import Harm, find_harms
 from sim.real.runner import RealRun
 from sim.real.script import OMITTED, NotScriptableError, generate_reproduction_script
-from sim.wording import join_with_and
 from sim.world.setup import Setup
 
 _PROBLEM: Final = re.compile(r"\[(WRN|ERR|FTL)\]|^(panic|fatal error|\w+Error):")

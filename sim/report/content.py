@@ -11,6 +11,7 @@ from typing import Final, TypeAlias, final
 import msgspec
 
 from refjs.core.types.units import SECOND, Nanos
+from refjs.support.wording import format_count, join_with_and
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals
 from sim.analysis.kills import KillKind, kill_kind
 from sim.analysis.lanes import groups, lanes
@@ -21,7 +22,6 @@ from sim.checkers.scope import summarise_checks, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark
-from sim.wording import format_count, join_with_and
 from sim.world.capture import Capture
 from sim.world.world import NEVER
 

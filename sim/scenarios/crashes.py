@@ -8,8 +8,8 @@ from traceback import FrameSummary, extract_tb
 from typing import Final
 
 from refjs.core.types.units import Nanos
+from refjs.support.wording import truncate_for_quote
 from sim.histories.records import Failed
-from sim.wording import truncate_for_quote
 
 _CALLERS_SHOWN: Final = 2
 

@@ -19,6 +19,7 @@ from typing import Final, ParamSpec, TypeVar
 
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
+from refjs.support.wording import join_with_and
 from sim.app.entry_point import (
     SCRIPT,
     choose_entry_point,
@@ -32,7 +33,6 @@ from sim.checkers.verdict import Verdict
 from sim.plans.plan import Plan
 from sim.scenarios.run_checks import CustomChecker
 from sim.scenarios.scenario import Scenario
-from sim.wording import join_with_and
 from sim.world.setup import Setup
 
 _NAME: Final = re.compile(r"(?P<file>.+\.py)(?::(?P<name>.*))?", re.DOTALL)

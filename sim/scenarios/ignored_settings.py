@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import join_with_and
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.leafnodes.deployment import LeafDeployment
 from sim.deployments.raft_group import RaftGroup
@@ -20,7 +21,6 @@ from sim.faults import Fault, Quota, Reconfigure, Rekey, Reshape, StepDown, Upgr
 from sim.histories.history import History
 from sim.plans.plan import Plan, check
 from sim.scenarios.scenario import Scenario, deploy
-from sim.wording import join_with_and
 from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.world import World

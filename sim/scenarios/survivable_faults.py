@@ -22,6 +22,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from refjs.support.wording import join_with_and
 from sim.faults import (
     LEADER,
     BitFlips,
@@ -37,7 +38,6 @@ from sim.faults import (
 )
 from sim.plans.actions import AddStream, Meddle, Scale, Send, Vary
 from sim.plans.plan import Plan
-from sim.wording import join_with_and
 from sim.world.setup import Setup
 
 _SILENT: Final = "{who} loses the fsynced end of a file, which looks like a write interrupted by a crash"

@@ -32,10 +32,10 @@ from refjs.conform.traces.trace import (
     describe_cluster_step,
 )
 from refjs.core.subject.grammar import matches
+from refjs.support.wording import format_count, truncate_for_quote
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError
 from sim.traces.adaptation import NamedTrace, is_randomly_generated, traces_matching_name
-from sim.wording import format_count, truncate_for_quote
 
 _READ: Final = re.compile(r"\$JS\.API\.(STREAM\.(INFO|MSG\.GET|NAMES|LIST)|CONSUMER\.(INFO|NAMES|LIST)|DIRECT\.GET)\b")
 _AUDIT: Final = b"$JS.EVENT.ADVISORY.API"

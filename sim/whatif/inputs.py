@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.support.input_files import FileTooLargeError, read_text_file
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import format_count
 from sim.whatif.failures import consumer_config
 from sim.whatif.info_json import ConsumerFile, StreamFile, parse_stream_or_consumer_info
 from sim.whatif.nats_conf import ServerFile, parse_server_settings
@@ -26,7 +27,6 @@ from sim.whatif.settings import (
     format_short_duration,
     format_sync_interval,
 )
-from sim.wording import format_count
 from sim.workbench import RefusedError, Workbench
 
 FILE_BYTES_MAX: Final = 16 << 20

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from refjs.support.wording import format_count, join_with_and
 from sim.whatif.report import Answer, Change, Report
 from sim.whatif.trials import Figure, figure_or_infinity
-from sim.wording import format_count, join_with_and
 
 LABELS: Final[dict[Figure, str]] = {
     "lost": "lost messages",

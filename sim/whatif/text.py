@@ -11,12 +11,12 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import format_count, join_with_and
 from sim.whatif.inputs import NO_STREAM_INFO
 from sim.whatif.report import COMPARED_RELEASE, COMPARED_VERSION, Answer, Report
 from sim.whatif.settings import Load
 from sim.whatif.summary import LABELS, format_metric_value, summarise_report
 from sim.whatif.trials import Figure, Prediction
-from sim.wording import format_count, join_with_and
 from sim.world.releases import Release
 
 _WIDTH_MIN: Final = 40

@@ -21,13 +21,13 @@ import pytest
 from refjs.cli.main import main
 from refjs.search.loop import play_each
 from refjs.search.run import SearchRun
+from refjs.support.wording import format_count
 from sim.analysis.waits import longest_waits
 from sim.checkers.verdict import Kind
 from sim.histories.records import Ended, Mark, Marked
 from sim.search.campaigns.results import BadResultsError, Results, Row, code_digest
 from sim.search.campaigns.runner import campaign, play
 from sim.search.workers import open_workers
-from sim.wording import format_count
 from sim.world.releases import Release
 from tests.sim.histories import acked, history, led, unknown
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from refjs.support.wording import format_count
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.scope import WITHOUT_EVIDENCE, summarise_checks, unchecked_properties
 from sim.checkers.verdict import CheckResult, Kind, verdict_from_findings
 from sim.histories.records import Ended
-from sim.wording import format_count
 from tests.sim.histories import acked, history, holds
 
 

@@ -1,4 +1,4 @@
-"""Helpers that format counts and lists for the simulator's messages."""
+"""Formats counts, lists and quoted text for the messages of all tools."""
 
 from __future__ import annotations
 
