@@ -56,7 +56,6 @@ from refjs.conform.reports.output import (
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.results import Results
 from refjs.conform.running.concurrency import map_groups_concurrently
 from refjs.conform.running.run import LOST, Report, Verdict, probe_version_and_features
@@ -75,6 +74,7 @@ from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.internal_error import InternalError, catch_and_record_errors
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.vocabulary import STANDARD_OUTPUT, Options, make_count_parser, write_json
+from refjs.support.wording import format_count
 
 _JOBS: Final = 24
 
@@ -351,7 +351,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
         raise
     code, verdicts = print_summary_and_write_files(args, results, console, reproduce_findings), results.verdicts
     if verdicts is not None and verdicts.lost:
-        missed = format_count_with_noun(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
+        missed = format_count(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
         return _print_error_and_return_exit_code(
             f"The server became unreachable, so {missed} did not run. {verdicts.lost}", Exit.UNREACHABLE
         )
@@ -470,9 +470,7 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
         raise UsageError(f"{args.folder}: cannot be written: {reason}.") from error
     if args.json:
         print_json({"folder": str(args.folder), "vectors": count})
-    console.print(
-        escape_control_chars(f"Wrote {format_count_with_noun(count, 'vector')} to {args.folder}."), soft_wrap=True
-    )
+    console.print(escape_control_chars(f"Wrote {format_count(count, 'vector')} to {args.folder}."), soft_wrap=True)
     return Exit.PASSED
 
 

@@ -14,6 +14,7 @@ from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import Nanos
 from refjs.support.durations import parse_duration_with_days
+from refjs.support.wording import truncate_for_quote
 
 Json: TypeAlias = dict[str, Any]
 """A JSON object: a request, a reply or a schema."""
@@ -39,8 +40,7 @@ class ControlError(Exception):
 
 def format_value_for_error(value: object) -> str:
     """Return a user's value as short JSON text for an error message."""
-    text = json.dumps(value, default=repr)
-    return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}..."
+    return truncate_for_quote(json.dumps(value, default=repr), _SHOWN_MAX)
 
 
 def unknown_name_error(kind: str, name: str, known: Iterable[str]) -> ControlError:

@@ -18,8 +18,9 @@ from refjs.core.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.diagnosis.causes import Severity
 from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
 from refjs.diagnosis.record import Decision, Delivery
+from refjs.support.wording import format_count
 
 PATIENCE: Final = 30 * SECOND
 """A busy consumer often waits for a moment. Waiting is a problem only after this time."""

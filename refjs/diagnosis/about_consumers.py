@@ -14,8 +14,9 @@ from refjs.diagnosis.about_blockers import Blockers
 from refjs.diagnosis.about_removals import infer_removal_reason
 from refjs.diagnosis.causes import Severity
 from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
-from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
 from refjs.diagnosis.record import CONSUMER_CREATED, Decision, decisions_since_creation
+from refjs.support.wording import format_count
 
 _NOTEWORTHY: Final = (
     *("fault", "late_ack", "malformed_ack", "needless_ack", "nak_ignores_backoff", "redelivered", "terminated"),

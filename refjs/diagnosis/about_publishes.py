@@ -8,8 +8,9 @@ from refjs.diagnosis.about_removals import find_reached_limit, is_delete_marker
 from refjs.diagnosis.advice import SUBJECT_SEQUENCE
 from refjs.diagnosis.facts import Facts, StreamFacts
 from refjs.diagnosis.fixes import stream_edit_command
-from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
 from refjs.diagnosis.record import Decision
+from refjs.support.wording import format_count
 
 
 def explain_full_stream(stream: StreamFacts) -> list[Decision]:

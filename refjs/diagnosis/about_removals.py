@@ -9,8 +9,9 @@ from refjs.diagnosis.about_blockers import PATIENCE
 from refjs.diagnosis.advice import advice_for_eviction
 from refjs.diagnosis.causes import Severity
 from refjs.diagnosis.facts import Facts, MessageFacts, StreamFacts
-from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
 from refjs.diagnosis.record import Decision
+from refjs.support.wording import format_count
 
 
 def find_reached_limit(stream: StreamFacts) -> tuple[str, int] | None:

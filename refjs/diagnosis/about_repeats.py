@@ -15,8 +15,9 @@ from refjs.diagnosis.causes import Severity
 from refjs.diagnosis.client_log import find_misspelled_headers
 from refjs.diagnosis.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts
 from refjs.diagnosis.fixes import duplicate_window_command
-from refjs.diagnosis.phrases import backtick, describe_duration, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
 from refjs.diagnosis.record import CONSUMER_CREATED, CONSUMER_ENDED, Decision
+from refjs.support.wording import format_count
 
 _KEEP_POSITION: Final = "Use one durable consumer with a fixed name and no `inactive_threshold`, and do not delete it."
 _PAIRS_MAX: Final = 10_000

@@ -15,8 +15,9 @@ from refjs.diagnosis.about_publishes import explain_full_stream
 from refjs.diagnosis.about_removals import explain_retention, infer_removal_reason
 from refjs.diagnosis.about_repeats import explain_reused_id
 from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
-from refjs.diagnosis.phrases import backtick, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, join_first_few
 from refjs.diagnosis.record import Decision
+from refjs.support.wording import format_count
 
 _CONSUMERS_MAX: Final = 20
 """The number of consumers whose view of a message is explained, unless the question names a consumer."""

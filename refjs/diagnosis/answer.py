@@ -17,10 +17,11 @@ from refjs.diagnosis.about_subjects import explain_subject
 from refjs.diagnosis.advice import advice_for_api_error
 from refjs.diagnosis.causes import INCONCLUSIVE, ORDINARY, RANKS, Severity, Symptom
 from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, client_label, format_count, join_first_few, printable
+from refjs.diagnosis.phrases import backtick, client_label, join_first_few, printable
 from refjs.diagnosis.record import CONSUMER_ENDED, Decision, list_with_effects
 from refjs.diagnosis.recorded_facts import RecordedFacts
 from refjs.diagnosis.recorder import Recorder
+from refjs.support.wording import format_count
 
 HISTORY_MAX: Final = 50
 """The number of past decisions in an explanation."""

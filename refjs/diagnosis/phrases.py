@@ -7,6 +7,7 @@ from typing import Final
 
 from refjs.core.engine.connection import Connection
 from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
+from refjs.support.wording import escape_non_printable
 
 TEXT_MAX: Final = 256
 """The number of characters of a client's text that the record keeps."""
@@ -26,9 +27,7 @@ def printable(value: bytes | str) -> str:
     shown = value[: 4 * TEXT_MAX].decode(errors="backslashreplace") if isinstance(value, bytes) else value
     if len(shown) > TEXT_MAX:
         shown = shown[:TEXT_MAX] + "…"
-    return (
-        shown if shown.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in shown)
-    )
+    return escape_non_printable(shown)
 
 
 def backtick(value: bytes | str) -> str:
@@ -42,11 +41,6 @@ def describe_duration(duration: Nanos) -> str:
         if duration >= size:
             return f"{round(duration / size, 1):g} {unit}"
     return f"{duration} ns" if duration > 0 else "0 s"
-
-
-def format_count(count: int, noun: str) -> str:
-    """Return a count with its noun, such as ``1 message`` or ``2 messages``."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def join_first_few(items: Iterable[object]) -> str:

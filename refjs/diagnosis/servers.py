@@ -6,8 +6,9 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from refjs.core.broker.broker import Broker
-from refjs.diagnosis.phrases import backtick, client_label, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, client_label, join_first_few
 from refjs.diagnosis.record import ClientKey, Decision
+from refjs.support.wording import format_count
 
 if TYPE_CHECKING:
     from refjs.core.engine.connection import Connection

@@ -13,7 +13,6 @@ from rich.console import Console
 from refjs.conform.levels import Level
 from refjs.conform.reports.junit import Case, render_junit
 from refjs.conform.reports.page import render_page
-from refjs.conform.reports.report import escape_non_printable, format_count_with_noun
 from refjs.conform.running.run import Verdict
 from refjs.conform.scorecard import Result, Row, Scorecard
 from refjs.libraries.findings import Finding, group_by_cause, is_fault_line, split_at_fault
@@ -21,6 +20,7 @@ from refjs.libraries.record import Harm, Recovery
 from refjs.libraries.scenarios import list_all_scenarios
 from refjs.libraries.suite import Outcome
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import escape_non_printable, format_count
 
 _FINDINGS_IN_FULL: Final = 3
 _LINES_SHOWN: Final = 10
@@ -69,7 +69,7 @@ class ClientReport:
         counts = Counter(each.label for each in new)
         apart = {Harm.SLOW: "recovered slowly", Harm.GAVE_UP: "gave up"}
         summary = [
-            f"Examined {played:,} of {format_count_with_noun(len(outcomes), 'scenario')}.",
+            f"Examined {played:,} of {format_count(len(outcomes), 'scenario')}.",
             *(f"The library {did} in {counts[harm]:,}." for harm, did in apart.items() if counts[harm]),
             *(["The run was interrupted."] if is_interrupted else []),
             f"{verdict.capitalize()}.",
@@ -99,13 +99,13 @@ class ClientReport:
         lacking = {reason: skipped.pop(reason) for reason in list(skipped) if reason.startswith(prefix)}
         if lacking:
             skipped[prefix + ", ".join(reason.removeprefix(prefix) for reason in lacking)] = sum(lacking.values())
-        gaps = [f"Not tested: {format_count_with_noun(n, 'scenario')}, because {why}." for why, n in skipped.items()]
+        gaps = [f"Not tested: {format_count(n, 'scenario')}, because {why}." for why, n in skipped.items()]
         gaps += [
             f"Not tested: {_CHECKS[name]}, because the driver neither declared nor printed `{name}`."
             for name in self._untested_checks
         ]
         if self._unplayed:
-            others = format_count_with_noun(self._unplayed, "other scenario")
+            others = format_count(self._unplayed, "other scenario")
             gaps.append(f"Not played: {others}, which `--scenario '*'` selects too.")
         return gaps
 
@@ -130,7 +130,7 @@ class ClientReport:
         console.print(self.card.as_table())
         write(self.card.score_sentence, "bold")
         for index, finding in enumerate(self.findings):
-            count = format_count_with_noun(len(finding.outcomes), "scenario")
+            count = format_count(len(finding.outcomes), "scenario")
             write(f"{finding.title} ({count})", "yellow" if finding.harm is Harm.GAVE_UP else "bold red")
             shown = finding.outcomes if verbose else finding.outcomes[:1]
             for each in shown:
@@ -220,7 +220,7 @@ class ClientReport:
             skipped=[each for each in self.outcomes if each.verdict is Verdict.SKIPPED],
             split=split_at_fault,
             is_fault=is_fault_line,
-            count=format_count_with_noun,
+            count=format_count,
             describe=_scenario_title_with_advice,
             repeat=self._format_rerun_command,
         )

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
-from refjs.diagnosis.phrases import format_count
+from refjs.support.wording import format_count
 
 _REMARKS_MAX: Final = 5
 

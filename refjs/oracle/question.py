@@ -14,6 +14,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.core.types.units import Nanos
 from refjs.support.durations import parse_duration_with_days
+from refjs.support.wording import truncate_for_quote
 
 Json: TypeAlias = object
 
@@ -213,5 +214,4 @@ def _encode_utf8(text: str) -> bytes | None:
 
 
 def _format_truncated_json(value: Json) -> str:
-    text = json.dumps(value)
-    return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..."
+    return truncate_for_quote(json.dumps(value), _SHOWN)

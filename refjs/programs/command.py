@@ -13,7 +13,6 @@ import msgspec
 from refjs.control.actions import Action
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
-from refjs.diagnosis.phrases import format_count
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.observation.stalls import STALL_AFTER
 from refjs.programs.findings import Finding, Findings
@@ -26,6 +25,7 @@ from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.terminal import escape_control_chars
 from refjs.support.verdict_kind import Kind
+from refjs.support.wording import format_count
 
 _LISTED_MAX: Final = 10
 _HARMS: Final = {Kind.SAFETY: "the command exited with an error", Kind.LIVENESS: "the application did not end"}

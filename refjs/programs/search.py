@@ -13,7 +13,6 @@ from refjs.control.local import LocalHub
 from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
-from refjs.diagnosis.phrases import format_count
 from refjs.programs.findings import Finding, Findings
 from refjs.programs.plan import MILD_FAULTS_MAX, Intensity, ProgramPlan, generate_faults, restrict_moments
 from refjs.programs.results import COMMAND
@@ -26,6 +25,7 @@ from refjs.search.workers import CoroutinePool
 from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import Progress
 from refjs.support.verdict_kind import Kind
+from refjs.support.wording import format_count
 
 CONTROLS: Final = 9
 """The runs without faults that a failing test must pass. Whatever its own rate of failure, a flaky test passes them all

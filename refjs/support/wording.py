@@ -27,6 +27,18 @@ def join_with_and(names: Iterable[str]) -> str:
     return f"{', '.join(most)} and {last}" if most else last
 
 
-def truncate_for_quote(text: str) -> str:
-    """Return a request or a response as a text that is short enough to quote in a violation."""
-    return text if len(text) <= _QUOTED_MAX else f"{text[:_QUOTED_MAX]}..."
+def truncate_for_quote(text: str, most: int = _QUOTED_MAX) -> str:
+    """Return the first ``most`` characters of a text, followed by dots if it has more."""
+    return text if len(text) <= most else f"{text[:most]}..."
+
+
+def escape_non_printable(text: str) -> str:
+    """Escape the non-printable characters in ``text``, which XML may not allow."""
+    if text.isprintable():
+        return text
+    return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)
+
+
+def capitalise_first_letter(text: str) -> str:
+    """Return ``text`` with its first letter in upper case."""
+    return text[:1].upper() + text[1:]

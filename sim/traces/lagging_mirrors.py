@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform.language.matching import Json
+from refjs.conform.language.matching import Json, get_nested_field
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Request, Step, Trace
 
@@ -35,7 +35,7 @@ def find_lagging_mirror_positions(trace: Trace) -> set[int]:
     if not probes:
         return set()
     heard = refjs_replies_or_error(replace(trace, steps=steps))
-    responses = {lane: _read_field(events[0], "json") for lane, events in heard.items() if events}
+    responses = {lane: get_nested_field(events[0], "json") for lane, events in heard.items() if events}
     return {
         position
         for position, mirror, origin in probes
@@ -44,7 +44,7 @@ def find_lagging_mirror_positions(trace: Trace) -> set[int]:
 
 
 def _extract_mirror_and_origin_names(request: Request) -> Iterator[tuple[str, str]]:
-    name, origin = _read_field(request.json, "name"), _read_field(request.json, "mirror", "name")
+    name, origin = get_nested_field(request.json, "name"), get_nested_field(request.json, "mirror", "name")
     if (
         isinstance(name, str)
         and isinstance(origin, str)
@@ -60,12 +60,6 @@ def _build_info_request(creation: Request, stream: str, at: int, number: int) ->
 
 
 def _is_mirror_behind_origin_start(mirror: Json, origin: Json) -> bool:
-    last, first = _read_field(mirror, "state", "last_seq"), _read_field(origin, "state", "first_seq")
-    is_mirror = _read_field(mirror, "config", "mirror") is not None
+    last, first = get_nested_field(mirror, "state", "last_seq"), get_nested_field(origin, "state", "first_seq")
+    is_mirror = get_nested_field(mirror, "config", "mirror") is not None
     return is_mirror and isinstance(last, int) and isinstance(first, int) and last + 1 < first
-
-
-def _read_field(value: Json, *path: str) -> Json:
-    for name in path:
-        value = value.get(name) if isinstance(value, dict) else None
-    return value

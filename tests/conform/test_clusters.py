@@ -16,8 +16,8 @@ from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb
 from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores, Processes
-from refjs.conform.clusters.views import get_nested_field
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
+from refjs.conform.language.matching import get_nested_field
 from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import describe_failure

@@ -19,11 +19,10 @@ from refjs.conform.clusters.views import (
     HEALTHZ,
     INFO_MESSAGE,
     UNAVAILABLE,
-    get_nested_field,
     group_member_names,
     is_unavailable,
 )
-from refjs.conform.language.matching import Json
+from refjs.conform.language.matching import Json, get_nested_field
 from refjs.conform.owned.setups import SYSTEM
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 

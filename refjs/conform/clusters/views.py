@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from refjs.conform.clusters.operator import API, NO_RESPONDERS, Operator
 from refjs.conform.language.endpoint import api_endpoint_of_subject
-from refjs.conform.language.matching import Json
+from refjs.conform.language.matching import Json, get_nested_field
 from refjs.core.types.peer_id import peer_id
 
 HEALTHZ: Final = "/healthz"
@@ -39,13 +39,6 @@ class Probe(NamedTuple):
     def target_name(self) -> str:
         """The server, stream or consumer that the view describes, if any."""
         return self.server or self.subject.removeprefix(API).removeprefix(self.name).strip(".")
-
-
-def get_nested_field(value: Json, *path: str) -> Json:
-    """Return the value at a path of nested objects, or None if there is none."""
-    for name in path:
-        value = value.get(name) if isinstance(value, dict) else None
-    return value
 
 
 def is_unavailable(response: Json) -> bool:

@@ -28,7 +28,6 @@ from refjs.conform.reports.output import (
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.search.run import SearchRun
 from refjs.support import vocabulary
@@ -36,6 +35,7 @@ from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.internal_error import InternalError
 from refjs.support.vocabulary import make_count_parser
+from refjs.support.wording import format_count
 
 _ABOUT: Final = (
     "A hunt detects the server's levels, and then plays random traces, generated cases and vectors. It reports each"
@@ -93,7 +93,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     def report(finding: Deviation) -> None:
         with progress.paused():
             print_finding_line(console, redact_failure(finding, hunt.results.secrets))
-        progress.update(description=f"{activity}, {format_count_with_noun(len(hunt.deviations), 'finding')} so far")
+        progress.update(description=f"{activity}, {format_count(len(hunt.deviations), 'finding')} so far")
 
     hunt = Hunt(
         url=args.url or "",

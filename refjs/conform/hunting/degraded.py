@@ -20,13 +20,13 @@ from msgspec.structs import replace
 from refjs.conform.clusters.actions import Action, ClusterTrace, Layout, Outcomes, Verb
 from refjs.conform.clusters.rounds import play_round
 from refjs.conform.clusters.servers import Cores, Processes
-from refjs.conform.clusters.views import ADVISORIES, UNAVAILABLE, Probe, get_nested_field
+from refjs.conform.clusters.views import ADVISORIES, UNAVAILABLE, Probe
 from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.degraded import STATES, State, draw_degraded_trace
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.language.differences import diff_message_parts, exact_pattern
-from refjs.conform.language.matching import Json
+from refjs.conform.language.matching import Json, get_nested_field
 from refjs.conform.reports import failures
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side

@@ -37,7 +37,6 @@ from refjs.conform.reports import failures
 from refjs.conform.reports.coverage import Searched
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.results import Results
 from refjs.conform.running.run import Outcome, Report, Verdict
 from refjs.conform.running.selection import Selection
@@ -46,6 +45,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
 from refjs.search.processes import GRACE_SECONDS, Exited, Processes
 from refjs.support.internal_error import InternalError, catch_and_record_errors
+from refjs.support.wording import format_count
 
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
@@ -165,7 +165,7 @@ class Hunt:
                 f"The search {kind} was stopped before it finished." for kind in self._running.values()
             ]
             self.results.untried += [
-                f"The hunt dropped {format_count_with_noun(count, 'difference')} that {reason.value}."
+                f"The hunt dropped {format_count(count, 'difference')} that {reason.value}."
                 for reason, count in self._dropped.items()
                 if count
             ]
@@ -403,13 +403,13 @@ class Hunt:
             self.results.untried.append(f"The hunt ended before it had finished any trace {kind}.")
         if done.cases_left:
             self.results.untried.append(
-                f"The hunt did not reach {format_count_with_noun(done.cases_left, 'generated case')} {kind}."
+                f"The hunt did not reach {format_count(done.cases_left, 'generated case')} {kind}."
             )
         if done.unconfirmed:
-            differences = format_count_with_noun(done.unconfirmed, "difference")
+            differences = format_count(done.unconfirmed, "difference")
             self.results.untried.append(f"The hunt had no time to confirm {differences} in traces {kind}.")
         if done.unexamined:
-            traces = f"{format_count_with_noun(done.unexamined, 'more trace')} {kind}"
+            traces = f"{format_count(done.unexamined, 'more trace')} {kind}"
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")
 
 

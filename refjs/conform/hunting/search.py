@@ -25,7 +25,6 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.running.selection import Selection
 from refjs.conform.running.shared_server import delete_own_streams
 from refjs.conform.traces.builder import Case
@@ -35,6 +34,7 @@ from refjs.conform.traces.trace import Trace, setups_of
 from refjs.core.types.profile import profile
 from refjs.search.confirmation import Counts, Side
 from refjs.support.internal_error import InternalError
+from refjs.support.wording import format_count
 
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
@@ -313,9 +313,7 @@ class Searcher:
             else:
                 yield case
         for (kind, reason), count in left_out.items():
-            self._send(
-                Untried(f"The hunt did not try {format_count_with_noun(count, 'generated case')} with {kind}. {reason}")
-            )
+            self._send(Untried(f"The hunt did not try {format_count(count, 'generated case')} with {kind}. {reason}"))
 
     def _find_setup_obstacle(self, server: OwnedServer | None, setup: Setup) -> str:
         """Return why the server or the control cannot have a set-up, or an empty string."""

@@ -24,7 +24,6 @@ from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.known_differences import find_known_difference
 from refjs.conform.language.limits import MAX_SEED
 from refjs.conform.owned import OwnedServer
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import TraceError, has_restarts
@@ -35,6 +34,7 @@ from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.terminal import escape_control_chars
 from refjs.support.vocabulary import make_count_parser
+from refjs.support.wording import format_count
 
 _MAX_TRACES: Final = 1_000_000
 _SHRUNK: Final = 5
@@ -123,7 +123,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
 
 
 def _judge_traces(state: CampaignState, search: SearchRun) -> Verdict:
-    traces = format_count_with_noun(state.played - len(state.doubtful), "trace")
+    traces = format_count(state.played - len(state.doubtful), "trace")
     if state.different:
         verdict = Verdict.failed(f"the server differs from refjs in {len(state.different):,} of {traces}")
     elif state.untold and not state.same:

@@ -409,3 +409,10 @@ def _validate_regex_syntax(argument: object, location: str) -> None:
         re.compile(str(argument))
     except (re.error, OverflowError, RecursionError) as error:
         raise PatternError(f"at {location}: invalid regular expression: {error}") from error
+
+
+def get_nested_field(value: Json, *path: str) -> Json:
+    """Return the value at a path of nested objects, or None if there is none."""
+    for name in path:
+        value = value.get(name) if isinstance(value, dict) else None
+    return value

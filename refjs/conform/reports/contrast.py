@@ -12,6 +12,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Step
+from refjs.support.wording import truncate_for_quote
 
 _INDEX: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})(?: ([^\r]*))?")
@@ -168,4 +169,4 @@ def format_truncated(value: Json, most: int = 120) -> str:
     """Format a value as printable text, truncated to ``most`` characters."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     text = text.encode("unicode_escape").decode() if not text.isprintable() else text
-    return text if len(text) <= most else f"{text[:most]}..."
+    return truncate_for_quote(text, most)

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from refjs.conform.language.matching import Json
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.running.run import LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
+from refjs.support.wording import format_count
 
 _DROPPED_MAX: Final = 0.1
 """The share of a search's traces, or of one kind of vector, that may stay undecided in a run that passes."""
@@ -38,8 +38,8 @@ class Coverage(NamedTuple):
 
     def describe(self) -> str:
         """Return a sentence that says how much was examined."""
-        parts = [f"{self.vectors:,} of {format_count_with_noun(self.vectors + self.vectors_not_run, 'vector')}"]
-        parts += [f"{format_count_with_noun(each.examined, 'trace')} {each.kind}" for each in self.searches]
+        parts = [f"{self.vectors:,} of {format_count(self.vectors + self.vectors_not_run, 'vector')}"]
+        parts += [f"{format_count(each.examined, 'trace')} {each.kind}" for each in self.searches]
         random = f" {sum(each.random for each in self.searches):,} of the traces were random." if self.searches else ""
         return f"Examined {', '.join(parts)}.{random}"
 
@@ -60,7 +60,7 @@ def measure_coverage(verdicts: Report | None, searches: Sequence[Searched], doub
             kind = "" if need is None else f" that need {need}"
             found.append(f"Only {ran[need]:,} of {count + ran[need]:,} vectors{kind} ran.")
     if unmatched := sum(each.reason == NOT_ON_CONTROL for each in outcomes):
-        found.append(f"The control could not run {format_count_with_noun(unmatched, 'vector')} that failed.")
+        found.append(f"The control could not run {format_count(unmatched, 'vector')} that failed.")
     merged = _merge_searches(searches)
     for search in merged:
         if search.examined < search.needed:

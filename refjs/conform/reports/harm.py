@@ -9,7 +9,7 @@ from typing import Final
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.language.matching import Json
 from refjs.conform.reports.contrast import Contrast, Kind, classify_deviation, failing_step, operation_name_of_step
-from refjs.conform.reports.steps import capitalise_first_letter, plain
+from refjs.conform.reports.steps import plain
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.trace import (
@@ -22,6 +22,7 @@ from refjs.conform.traces.trace import (
     Upload,
     describe_cluster_step,
 )
+from refjs.support.wording import capitalise_first_letter
 
 
 @unique

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 from xml.etree import ElementTree as ET
 
-from refjs.conform.reports.report import escape_non_printable
+from refjs.support.wording import escape_non_printable
 
 _TOTALS: Final = {"failures": "failure", "errors": "error", "skipped": "skipped"}
 

@@ -20,12 +20,12 @@ from refjs.conform.levels import level_of_deviation
 from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.judgement import Judgement
-from refjs.conform.reports.report import count_skipped_by_reason, escape_non_printable, format_count_with_noun
+from refjs.conform.reports.report import count_skipped_by_reason
 from refjs.conform.reports.scripts import Scripts
 from refjs.conform.reports.severity import MEANINGS
-from refjs.conform.reports.steps import capitalise_first_letter
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.terminal import list_details
+from refjs.support.wording import capitalise_first_letter, escape_non_printable, format_count
 
 _CAUSES: Final = {
     Kind.CLOSED: "closed connection",
@@ -79,7 +79,7 @@ def render_html_report(judged: Judgement, scripts: Mapping[str, Scripts]) -> str
     sections += [(heading, list(found)) for heading, found in others.items() if found]
     findings = [each for _, found in sections for each in found]
     skipped = {} if judged.verdicts is None else count_skipped_by_reason(judged.verdicts)
-    untried = [f"{format_count_with_noun(count, 'vector')} {label}." for label, count in skipped.items()]
+    untried = [f"{format_count(count, 'vector')} {label}." for label, count in skipped.items()]
     return render_page(
         "server.html",
         title=judged.target,
@@ -96,7 +96,7 @@ def render_html_report(judged: Judgement, scripts: Mapping[str, Scripts]) -> str
         harm=describe_harm,
         comparison=describe_failure,
         details=partial(list_details, verbose=True),
-        count=format_count_with_noun,
+        count=format_count,
     )
 
 

@@ -17,7 +17,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.language.matching import Json
 from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.harm import describe_finding
-from refjs.conform.reports.report import escape_non_printable
+from refjs.support.wording import escape_non_printable
 
 KEYS: Final = re.compile(r"\[(\d+)\]|\.([^.\[]+)")
 """Matches each index and each field name in a path such as ``[0].json.state``."""

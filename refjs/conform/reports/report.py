@@ -29,6 +29,7 @@ from refjs.conform.running.run import (
 )
 from refjs.conform.scorecard import Scorecard
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import format_count, truncate_for_quote
 
 _RULE_SHOWN: Final = 240
 _LEFTOVERS_SHOWN: Final = 5
@@ -62,11 +63,6 @@ def list_test_areas(report: Report) -> list[str]:
     return list(dict.fromkeys(outcome.entry.area for outcome in report.outcomes))
 
 
-def format_count_with_noun(number: int, noun: str) -> str:
-    """Format a count with its noun, such as ``1 vector`` or ``1,200 vectors``."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
-
-
 def print_scorecard_and_skips(console: Console, report: Report, card: Scorecard, *, verbose: bool = False) -> None:
     """Print the scorecard and a summary of the skipped vectors.
 
@@ -86,9 +82,7 @@ def print_scorecard_and_skips(console: Console, report: Report, card: Scorecard,
         names = ", ".join(report.leftovers[:_LEFTOVERS_SHOWN])
         if len(report.leftovers) > _LEFTOVERS_SHOWN:
             names += ", ..."
-        left = (
-            f"The server did not delete {format_count_with_noun(len(report.leftovers), 'stream')} of this run: {names}."
-        )
+        left = f"The server did not delete {format_count(len(report.leftovers), 'stream')} of this run: {names}."
         console.print(
             escape_control_chars(f"{left} Reset the server before the next run."), style="yellow", soft_wrap=True
         )
@@ -103,7 +97,7 @@ def print_scorecard_and_skips(console: Console, report: Report, card: Scorecard,
         reasons = ", ".join(f"{count:,} {label}" for label, count in skipped.most_common())
         hint = "" if verbose else " (--verbose lists them)"
         console.print(
-            f"Skipped {format_count_with_noun(skipped.total(), 'vector')}: {reasons}{hint}.",
+            f"Skipped {format_count(skipped.total(), 'vector')}: {reasons}{hint}.",
             style="dim",
             soft_wrap=True,
         )
@@ -139,7 +133,7 @@ def _format_verdict_counts(outcomes: list[Outcome]) -> list[str]:
 
 def truncate_rule_text(text: str) -> str:
     """Truncate a rule's text for display in a terminal."""
-    return text if len(text) <= _RULE_SHOWN else f"{text[:_RULE_SHOWN]}..."
+    return truncate_for_quote(text, _RULE_SHOWN)
 
 
 def server_comparison_table(reports: list[Report]) -> Table:
@@ -208,10 +202,3 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
         }
         described["transcript"] = outcome.transcript
     return described
-
-
-def escape_non_printable(text: str) -> str:
-    """Escape the non-printable characters in ``text``, which XML may not allow."""
-    if text.isprintable():
-        return text
-    return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)

@@ -14,7 +14,6 @@ from refjs.conform.language import vector
 from refjs.conform.language.differences import example_for_pattern
 from refjs.conform.language.matching import Json
 from refjs.conform.reports.contrast import format_truncated, operation_name_of_step
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.settings import Setting, non_default_request_fields, settings_used_by_steps
 from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.running.interpreter import step_index_from_location
@@ -38,6 +37,7 @@ from refjs.conform.traces.trace import (
     Upload,
     describe_cluster_step,
 )
+from refjs.support.wording import capitalise_first_letter, format_count
 
 _TOKEN: Final = re.compile(r"(?:(?<![\w-])|(?<=\\[nt]))(?:%|\{\{u\}\})(?![\w{-])")
 """Matches the placeholder for a test's unique name prefix if it is a whole token of a subject."""
@@ -81,11 +81,6 @@ _ACTIONS: Final = {
 def plain(text: str) -> str:
     """Remove the placeholder for a test's unique name prefix from names, and show it as ``test`` in subjects."""
     return _MARK.sub("", _TOKEN.sub("test", text)).replace(PERCENT, "%")
-
-
-def capitalise_first_letter(text: str) -> str:
-    """Return ``text`` with its first letter in upper case."""
-    return text[:1].upper() + text[1:]
 
 
 def describe_value(value: Json) -> str:
@@ -191,7 +186,7 @@ def _describe_step(step: Step) -> str:
         case Subscribe():
             return f"subscribe to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
         case Unsubscribe():
-            return f"unsubscribe after {format_count_with_noun(step.max, 'message')}" if step.max else "unsubscribe"
+            return f"unsubscribe after {format_count(step.max, 'message')}" if step.max else "unsubscribe"
         case Connect() | Disconnect() | Send() | Upload():
             return describe_connection_step(step)
         case Ack():
@@ -282,7 +277,7 @@ def _describe_vector_connection_step(step: vector.Step) -> str:
             data = f"`{format_truncated(step.text, _LONG)}`" if step.text else describe_value(step.base64 or step.json)
             return f"send {data}{_connection_suffix(step.on)}"
         case vector.Unsub():
-            return f"unsubscribe after {format_count_with_noun(step.max, 'message')}" if step.max else "unsubscribe"
+            return f"unsubscribe after {format_count(step.max, 'message')}" if step.max else "unsubscribe"
         case _:
             return ""
 
@@ -298,7 +293,7 @@ def _describe_expectation(step: vector.Step) -> str:
         case vector.Closed():
             return f"expect the server to close the connection{_connection_suffix(step.on)}"
         case vector.Expect():
-            return f"expect {format_count_with_noun(len(step.messages), 'message')}"
+            return f"expect {format_count(len(step.messages), 'message')}"
         case vector.Silent():
             return "expect nothing more" + (f" for {step.wait}" if step.wait else "")
         case vector.Wait() if vector.parse_duration(step.time) >= _PAUSE * 10**6:

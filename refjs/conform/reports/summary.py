@@ -23,12 +23,12 @@ from refjs.conform.reports.contrast import (
     is_read_only,
     operation_name_of_step,
 )
-from refjs.conform.reports.report import format_count_with_noun
 from refjs.conform.reports.situation import describe_last_action, relies_on_default_echo
-from refjs.conform.reports.steps import capitalise_first_letter, describe_value, plain, step_noun_phrase
+from refjs.conform.reports.steps import describe_value, plain, step_noun_phrase
 from refjs.conform.running.interpreter import NOTHING_RECEIVED
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
+from refjs.support.wording import capitalise_first_letter, format_count
 
 _CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
 _PULL: Final = "CONSUMER.MSG.NEXT"
@@ -144,7 +144,7 @@ def _describe_crash(failure: Deviation) -> str:
     what = "crashed" if failure.log and not failure.log.startswith(HUNG) else "crashed or hung"
     steps = [step for step in failure.earlier if not isinstance(step, Subscribe)]
     if failure.suspects:
-        during = format_count_with_noun(len(failure.suspects), "trace")
+        during = format_count(len(failure.suspects), "trace")
         return f"The server {what} while it served {during}. The request that caused it is not known."
     if not steps:
         return f"The server {what}. The request that caused it is not known."

@@ -15,11 +15,12 @@ from refjs.conform.levels import level_of_deviation
 from refjs.conform.reports import rules
 from refjs.conform.reports.harm import describe_finding, describe_harm
 from refjs.conform.reports.judgement import Judgement
-from refjs.conform.reports.report import format_count_with_noun, truncate_rule_text
+from refjs.conform.reports.report import truncate_rule_text
 from refjs.conform.reports.severity import MEANINGS
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure, plain
 from refjs.conform.reports.summary import describe_failure, failed_test_title
 from refjs.support.terminal import escape_control_chars
+from refjs.support.wording import format_count
 
 _LINES_IN_FULL: Final = 36
 """Without ``--verbose``, findings are printed in full until they have taken this many lines."""
@@ -53,7 +54,7 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         _print_line(console, "These differences did not appear again when their tests ran alone:")
         _print_finding_list(console, judged.unconfirmed, len(judged.unconfirmed) if verbose else _IN_BRIEF // 3)
     if judged.tolerated:
-        ways = format_count_with_noun(len(judged.tolerated), "way")
+        ways = format_count(len(judged.tolerated), "way")
         hint = ":" if verbose else " (--verbose lists them, --strict makes them fail)."
         _print_line(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
         for finding in judged.tolerated if verbose else ():
@@ -64,14 +65,14 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         hint = ":" if verbose else " (--verbose lists them)."
         _print_line(
             console,
-            f"The traces showed {format_count_with_noun(len(judged.known), 'known difference')} from refjs{hint}",
+            f"The traces showed {format_count(len(judged.known), 'known difference')} from refjs{hint}",
         )
         for finding in judged.known if verbose else ():
             _print_line(console, finding.known)
     if judged.new or judged.excused:
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
         first = f" Fix this one first: {describe_harm(judged.new[0])}" if len(judged.new) > 1 else ""
-        _print_line(console, f"{format_count_with_noun(len(judged.new), 'finding')}{excused}.{first}")
+        _print_line(console, f"{format_count(len(judged.new), 'finding')}{excused}.{first}")
     for text in judged.untried:
         _print_line(console, text, "dim")
 

@@ -13,11 +13,12 @@ from refjs.diagnosis.about_origins import find_domain
 from refjs.diagnosis.answer import Explanation, Question, answer_question, format_decision
 from refjs.diagnosis.effects import group_problems, group_reasons
 from refjs.diagnosis.facts import StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, format_count, join_first_few
+from refjs.diagnosis.phrases import backtick, join_first_few
 from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_problems
 from refjs.explain.live.listener import Listener
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.monitoring import Monitoring
+from refjs.support.wording import format_count
 
 STATUSES: Final = ("ok", "warning", "critical", "unknown")
 """The status for each exit code, as monitoring checks define them."""

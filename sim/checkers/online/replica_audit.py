@@ -30,6 +30,7 @@ from refjs.core.stream.origins import source_key
 from refjs.core.stream.stream import Stream
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.units import Nanos, Seq
+from refjs.support.wording import truncate_for_quote
 from sim.checkers.online.committed_acks import CommittedAcks
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
@@ -305,5 +306,4 @@ def _format_difference(mine: object, theirs: object) -> tuple[str, str]:
 
 
 def _format_value(value: object) -> str:
-    text = str(value)
-    return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}..."
+    return truncate_for_quote(str(value), _TEXT_MAX)

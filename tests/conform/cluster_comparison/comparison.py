@@ -13,14 +13,9 @@ from typing import Final, NamedTuple, final
 from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout, Verb
 from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.servers import Cores, Servers
-from refjs.conform.clusters.views import (
-    UNAVAILABLE,
-    Probe,
-    get_nested_field,
-    group_member_names,
-)
+from refjs.conform.clusters.views import UNAVAILABLE, Probe, group_member_names
 from refjs.conform.language.differences import FieldDifference, diff_message_parts, exact_pattern
-from refjs.conform.language.matching import Json
+from refjs.conform.language.matching import Json, get_nested_field
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from tests.conform.cluster_comparison.overview import Overview

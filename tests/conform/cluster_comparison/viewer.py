@@ -18,11 +18,10 @@ from refjs.conform.clusters.views import (
     JSZ,
     UNAVAILABLE,
     Probe,
-    get_nested_field,
     group_member_names,
     is_unavailable,
 )
-from refjs.conform.language.matching import Json
+from refjs.conform.language.matching import Json, get_nested_field
 from refjs.core.types.units import Nanos
 from tests.conform.cluster_comparison.overview import Overview
 
