@@ -98,13 +98,6 @@ def _read_delivery(reader: Reader) -> Delivery:
     return Delivery(reader.u64(), reader.u64(), reader.u64(), 0)
 
 
-def fork(consumer: Consumer) -> Consumer:
-    """Return an independent copy of ``consumer``."""
-    writer = Writer()
-    write_consumer(writer, consumer)
-    return read_consumer(Reader(writer.to_bytes()))
-
-
 def _write_sequence_info(writer: Writer, position: SequenceInfo) -> None:
     writer.u64(position.consumer_seq)
     writer.u64(position.stream_seq)

@@ -176,13 +176,6 @@ def read_stream_head(
     return stream
 
 
-def copy_stream(stream: Stream) -> Stream:
-    """Return an independent copy of ``stream``."""
-    writer = Writer()
-    write_stream(writer, stream)
-    return read_stream(Reader(writer.to_bytes()), stream.profile, None, stream.store.sizes)
-
-
 def restore_messages(stream: Stream, messages: list[StoredMessage], last_seq: Seq, timestamp: Nanos) -> None:
     """Append ``messages`` to the stream without enforcing limits, and continue the sequence after ``last_seq``.
 

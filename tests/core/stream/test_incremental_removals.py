@@ -25,7 +25,6 @@ from refjs.core.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.core.stream.snapshot import copy_stream
 from refjs.core.stream.stream import Stream
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StorageKind, StreamConfig
@@ -33,6 +32,7 @@ from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.wire.headers import build
+from tests.support.stream_copies import copy_stream
 
 SUBJECTS = (b"a", b"b", b"a.b", b"a.c", b"b.a.c")
 

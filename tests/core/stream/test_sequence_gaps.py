@@ -9,13 +9,13 @@ import pytest
 from refjs.core.stream.gaps import SequenceGaps
 from refjs.core.stream.incremental import MissingSeqs
 from refjs.core.stream.search import count_matching, first_seq_since_time
-from refjs.core.stream.snapshot import copy_stream
 from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.steps import finish
+from tests.support.stream_copies import copy_stream
 
 FAR = 10**15
 

@@ -26,7 +26,6 @@ from refjs.core.stream.entries import (
     TrimRange,
 )
 from refjs.core.stream.incremental import MissingSeqs
-from refjs.core.stream.snapshot import copy_stream
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import Discard, StorageKind, StreamConfig
 from refjs.core.types.plain import encode_config
@@ -34,6 +33,7 @@ from refjs.core.types.profile import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
+from tests.support.stream_copies import copy_stream
 
 T0 = 1_000 * SECOND
 

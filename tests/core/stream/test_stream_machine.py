@@ -20,7 +20,7 @@ from refjs.core.stream import paging
 from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, Skipped, StreamEntry
 from refjs.core.stream.incremental import MissingSeqs
 from refjs.core.stream.search import count_matching, find_next_message, last_matching_message
-from refjs.core.stream.snapshot import copy_stream, read_stream, write_stream
+from refjs.core.stream.snapshot import read_stream, write_stream
 from refjs.core.stream.stream import Stream
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
@@ -35,6 +35,7 @@ from refjs.models.reference_bridge import (
 )
 from refjs.reference import StreamConfig
 from tests.core.stream.stream_offers import MSG_IDS, PATTERNS, offers, rules
+from tests.support.stream_copies import copy_stream
 
 CREATED = 1_000 * SECOND
 
