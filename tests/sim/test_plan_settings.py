@@ -16,7 +16,7 @@ from sim.scenarios.ignored_settings import describe_ignored_settings
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import complete, promised, run
 from sim.world.releases import Release
-from sim.world.setup import Setup, Weather
+from sim.world.setup import ALL_SIZES, Setup, Weather
 from sim.world.topology import Shape
 
 NATS: Final = Release.NATS_2_15
@@ -96,6 +96,7 @@ CHANGES: Final[dict[str, object]] = {
     "tags": {"n1": ("!jetstream",)},
     "sync_interval": "always",
     "exact_clocks": True,
+    "small_sizes": ALL_SIZES,
 }
 APPLICATION_ONLY: Final[dict[str, object]] = {
     "without": (Guarantee.FAST_FAILOVER,),
