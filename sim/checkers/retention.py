@@ -152,6 +152,10 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
     findings: list[Finding] = []
     examined = 0
     answers = first_ack_times(evidence)
+    without_acks = {name for name, terms in evidence.consumer_terms().items() if terms.ack_policy == "none"}
+    for delivered in evidence.delivered:
+        if delivered.consumer in without_acks:  # The delivery releases the message.
+            answers.setdefault(delivered.consumer, {}).setdefault(delivered.seq, delivered.at)
     for stream, publishes in evidence.publishes.items():
         if _retention_policy(evidence, stream) != retention:
             continue

@@ -162,6 +162,10 @@ HEALTHY: Final[dict[str, Records]] = {
         limited(retention="interest"), consumer(ordered=True), published(1, 1, 5), got(1, 6, number=1),
         Observed(100, "n1", "S", 1, "", ()),
     ),
+    "a consumer without acks has delivered the message of an interest stream": (
+        limited(retention="interest"), consumer(ack_policy="none"), published(1, 1, 5), got(1, 6, number=1),
+        Observed(100, "n1", "S", 1, "", ()),
+    ),
     "what was last was acknowledged, and is gone": (
         limited(retention="workqueue"), led(1, "n1", 1, group="$G/S-x"), published(1, 1, 5, subject="s.a"),
         Reading(20, "p1", 2, "S", "s.a"), Completed(21, "p1", 2, Outcome.OK), Observed(100, "n1", "S", 1, "", ()),
