@@ -138,6 +138,7 @@ def _build_impact_table(report: Report) -> Table:
 
 
 def format_median_and_worst(prediction: Prediction, figure: Figure, unit: str = "") -> str:
+    """Return a predicted figure as ``median / worst``."""
     spread = prediction.get_median_and_worst(figure)
     return f"{format_metric_value(figure, spread.median, '')} / {format_metric_value(figure, spread.worst, unit)}"
 
