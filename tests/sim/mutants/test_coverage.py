@@ -35,7 +35,7 @@ def test_unreached_mutant_is_distinguished_from_a_killed_one() -> None:
     unreached = generate_module_mutants("refjs.core.stream.counter")[0]
 
     assert surveyed([unreached], range(1, 2)) == [Counts(unreached.name, SCENARIO, 1, 0, 0)]
-    assert surveyed([found], range(1, 4))[0].by == ("P6",)
+    assert surveyed([found], range(1, 4))[0].by == ("P17", "P6")
 
 
 def test_probes_record_reached_mutants_without_changing_behaviour() -> None:

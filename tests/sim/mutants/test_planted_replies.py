@@ -31,19 +31,19 @@ def test_survey_of_a_correct_cluster_finishes_and_passes() -> None:
 @pytest.mark.parametrize(
     ("name", "violated", "says"),
     [
-        ("a stream list ends at the first reply", "M5", "of stream lists"),
-        ("one unsubscribe withdraws the interest of a server", "M5", "of core deliveries"),
-        ("a negative counter loses its sign", "M5", "of counter totals"),
-        ("a handover reorders the publishes of one connection", "P5", "because it was sent on"),
+        ("a stream list ends at the first reply", ["M5"], "of stream lists"),
+        ("one unsubscribe withdraws the interest of a server", ["M5"], "of core deliveries"),
+        ("a negative counter loses its sign", ["M5", "P17"], "of counter totals"),
+        ("a handover reorders the publishes of one connection", ["P5"], "because it was sent on"),
     ],
 )
-def test_planted_bug_violates_its_property(name: str, violated: str, says: str) -> None:
+def test_planted_bug_violates_only_its_properties(name: str, violated: list[str], says: str) -> None:
     """No other property notices these bugs."""
     with apply_mutants(MUTANTS[name]):
         result = run(SCENARIOS["surveys"], SEED).result
-    (verdict,) = (each for each in result.verdicts if not each.ok)
-    assert verdict.property_id == violated
-    assert says in verdict.findings[0]
+    findings = {each.property_id: each.findings for each in result.verdicts if not each.ok}
+    assert sorted(findings) == violated
+    assert says in findings[violated[0]][0]
 
 
 def test_endless_step_becomes_a_finding_of_an_exploration(monkeypatch: pytest.MonkeyPatch) -> None:
