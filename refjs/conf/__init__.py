@@ -1,1 +1,1 @@
-"""Parses configuration files into values that record their source location (docs/spec/config-cli, section 2)."""
+"""The parser of configuration files (docs/spec/config-cli, section 2), and the options of a server."""

@@ -19,6 +19,8 @@ from importlib import import_module
 from itertools import count
 from typing import Any, Final, final
 
+from refjs.conf.options import MonitorConfig, ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.control.clock import TestClock, new_clock
 from refjs.control.fields import ControlError, Json, parse_fields, unknown_name_error
 from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE
@@ -32,8 +34,6 @@ from refjs.core.types.time_text import format_duration, format_time
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.listen import ListenError, Sockets, StartError, advertised_addresses, listen, split_address
 from refjs.server.log.logs import Log
-from refjs.server.options import MonitorConfig, ServerOptions
-from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
 
 _SANDBOXES_MAX: Final = 256

@@ -8,14 +8,14 @@ import os
 from dataclasses import replace
 from typing import final
 
+from refjs.conf.options import MonitorConfig, ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.control.background import BackgroundService
 from refjs.control.fields import Json
 from refjs.control.hub import Hub
 from refjs.control.operations import ROOT
 from refjs.server.commands.chosen_options import with_default_host
 from refjs.server.log.logs import Log
-from refjs.server.options import MonitorConfig, ServerOptions
-from refjs.server.ports import RANDOM_PORT
 
 
 class HubThread(BackgroundService):

@@ -11,6 +11,8 @@ import time
 from contextlib import suppress
 from typing import Final
 
+from refjs.conf.options import ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.conf.values import ConfigError
 from refjs.control.http import is_loopback
 from refjs.control.hub import Hub
@@ -22,8 +24,6 @@ from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
 from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
-from refjs.server.options import ServerOptions
-from refjs.server.ports import RANDOM_PORT
 
 _LOOPBACK: Final = "127.0.0.1"
 _IDLE_TIMEOUT: Final = 60 * MINUTE

@@ -13,12 +13,12 @@ import time
 from pathlib import Path
 from typing import Final, final
 
+from refjs.conf.options import ResolverConfig, ResolverKind
 from refjs.core.account.claims.jwt import issued_at
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED
 from refjs.core.types.units import SECOND
 from refjs.server.machine.syncs import sync_descriptor
-from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.support.input_files import read_text_file
 
 FULL: Final = "jwt store is full"

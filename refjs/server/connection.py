@@ -7,6 +7,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from refjs.conf.options import TlsConfig
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Event, OutputChanged
@@ -17,7 +18,6 @@ from refjs.server.current_config import ConnectionSettings
 from refjs.server.layers.transport import Layer, Transport
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
-from refjs.server.options import TlsConfig
 from refjs.server.paused_publishers import PausedPublishers
 
 _MAPPED_IPV4: Final = "::ffff:"

@@ -10,6 +10,11 @@ import os
 from pathlib import Path
 
 
+def find_jetstream_dir(store_dir: str) -> Path:
+    """Return the directory in which JetStream stores its files, given the setting ``store_dir``."""
+    return Path(store_dir) / "jetstream" if store_dir else find_default_store()
+
+
 def find_temporary_store() -> Path:
     """Return the default store directory of nats-server and of earlier versions of refjs."""
     return Path(os.environ.get("TMPDIR") or "/tmp", "nats", "jetstream")  # noqa: S108 - nats-server's default

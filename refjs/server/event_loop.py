@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar, assert_never, final
 
+from refjs.conf.options import TlsConfig
 from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
 from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import (
@@ -44,7 +45,6 @@ from refjs.server.machine.clock import Clock
 from refjs.server.machine.descriptors import connection_capacity
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_thread import SyncThread
-from refjs.server.options import TlsConfig
 from refjs.server.paused_publishers import PausedPublishers
 
 if TYPE_CHECKING:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from refjs.conf.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.core.engine.process_info import ServerFacts
 from refjs.core.types.json_members import Members, json_array
 from refjs.core.types.json_text import encode_string_array
 from refjs.core.types.units import SECOND, Nanos
+from refjs.server.default_store import find_jetstream_dir
 from refjs.server.layers import certificates
 from refjs.server.machine.capacity import Capacity
 from refjs.server.machine.gauges import format_build_version, runtime_version
-from refjs.server.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
 
 
 def config_for_monitoring(
@@ -70,7 +71,7 @@ def config_for_monitoring(
         write_deadline=options.limits.write_deadline,
         max_memory=capacity.max_memory(options.js),
         max_storage=capacity.max_storage(options.js),
-        store_dir=str(options.jetstream_dir),
+        store_dir=str(find_jetstream_dir(options.store_dir)),
         compress_ok=options.js.by_block and not (options.leafnodes is not None and options.leafnodes.remotes),
         blocks=tuple(blocks),
     )

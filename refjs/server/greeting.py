@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from refjs.conf.options import CIPHER_NAMES, ServerOptions
 from refjs.core.types.log_line import Level
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.sizes import format_size
+from refjs.server.default_store import find_jetstream_dir
 from refjs.server.machine.capacity import Capacity
-from refjs.server.options import CIPHER_NAMES, ServerOptions
 from refjs.server.settings import unsupported
 
 _PAYLOAD_MAX: Final = 8 << 20
@@ -70,7 +71,7 @@ def jetstream_startup_log_lines(options: ServerOptions, capacity: Capacity) -> I
         yield "  Strict:          true"
     yield f"  Max Memory:      {format_size(capacity.max_memory(js))}"
     yield f"  Max Storage:     {format_size(capacity.max_storage(js))}"
-    yield f'  Store Directory: "{options.jetstream_dir}"'
+    yield f'  Store Directory: "{find_jetstream_dir(options.store_dir)}"'
     if js.domain:
         yield f"  Domain:          {js.domain}"
     if js.key:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, final
 
-from refjs.server.ports import RANDOM_PORT
+from refjs.conf.ports import RANDOM_PORT
 
 BACKLOG: Final = 1024
 """The backlog argument for ``listen``.

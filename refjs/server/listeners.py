@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
+from refjs.conf.options import ServerOptions, TlsConfig
+from refjs.conf.ports import RANDOM_PORT
 from refjs.core.engine.announcement import Announcement, Endpoint
 from refjs.core.types.log_line import Level
 from refjs.server.current_config import CurrentConfig
@@ -29,8 +31,6 @@ from refjs.server.listen import (
 )
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.options import ServerOptions, TlsConfig
-from refjs.server.ports import RANDOM_PORT
 from refjs.server.websocket_listener import WebSocketListener
 
 _EVERYBODY_FIRST: Final = 'Clients that are not using "TLS Handshake First" option will fail to connect'

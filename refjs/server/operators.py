@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
+from refjs.conf.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.core.account.claims.account_errors import find_account_errors
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.claim_token import OperatorClaims, read_account_jwt, read_operator_jwt, read_user_jwt
@@ -23,7 +24,6 @@ from refjs.core.types.units import SECOND
 from refjs.server.claim_files import ClaimFiles
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
-from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 
 _FILES: Final = (ResolverKind.FULL, ResolverKind.CACHE)
 _NO_SYSTEM: Final = (

@@ -7,6 +7,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final, NamedTuple, TypeVar
 
+from refjs.conf.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.conf.values import ConfigError
 from refjs.core.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
 from refjs.core.types.sizes import format_size
@@ -16,7 +17,6 @@ from refjs.server.greeting import FEATURE_FLAGS
 from refjs.server.links import leafnode_reload
 from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.operators import why_not_reloadable
-from refjs.server.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.server.settings.unsupported import format_warning
 
 T = TypeVar("T")

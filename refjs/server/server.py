@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict, final
 
 import refjs
+from refjs.conf.core_options import apply_placement_options, build_broker_options, build_cluster_options
+from refjs.conf.options import VERSION, ClusterConfig, ServerOptions
 from refjs.conf.values import ConfigError
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.config import SecurityConfig
@@ -29,10 +31,10 @@ from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
 from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
-from refjs.core.types.profile import DEFAULT, Profile
-from refjs.core.types.units import ConnId, Nanos, ServerId
+from refjs.core.types.units import ConnId, Nanos
 from refjs.server import operators
 from refjs.server.current_config import CurrentConfig, load_listener_tls
+from refjs.server.default_store import find_jetstream_dir
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
 from refjs.server.facts import config_for_monitoring
 from refjs.server.greeting import jetstream_startup_log_lines, startup_notices
@@ -46,7 +48,6 @@ from refjs.server.machine.clock import Clock
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.gauges import Gauges
 from refjs.server.machine.zones import KnownZones
-from refjs.server.options import VERSION, ClusterConfig, ServerOptions
 from refjs.server.server_id import RandomIdentity
 from refjs.server.unreadable_metadata import retry_while_metadata_unreadable
 from refjs.server.websocket_listener import websocket_auth_config
@@ -59,12 +60,6 @@ if TYPE_CHECKING:
     from refjs.server.monitor_http import Mount
     from refjs.server.monitor_listener import MonitorListener
 
-_WINDOW: Final = 32
-"""The maximum number of Raft append messages in flight to a follower.
-
-32 append messages can carry everything that clients publish while a follower is waiting for an fsync. The limit of 32
-append messages caps the unacknowledged data per follower at 8 MiB.
-"""
 _TEMPORARY: Final = "The option `default_js_domain` is a temporary backwards compatibility measure and will be removed"
 
 
@@ -134,7 +129,7 @@ class Server:
         """A callback that runs after the first connection is accepted."""
         self._clock = Clock()
         self._started = (harness or self._clock).now()
-        self._capacity = measure_default_limits(options.jetstream_dir)
+        self._capacity = measure_default_limits(find_jetstream_dir(options.store_dir))
         facts = config_for_monitoring(options, self._capacity, started=self._started, loaded=self._started)
         self._gauges = Gauges(facts, self._pending_bytes, self._stalled_client_count)
         self._node: EventLoop | None = None
@@ -277,7 +272,7 @@ class Server:
             )
         )
         if node.cluster is not None:
-            _set_placement_tags_and_rules(node.cluster, options)
+            apply_placement_options(node.cluster.cluster, options)
         # In operator mode, every reload rereads the JWTs. With an auth callout, every reload checks the logins.
         if options.resolver.in_use or security.callout is not None or old.security != security:
             operators.reload_claim_store(self._outside.claims, options, security, self.log)
@@ -498,31 +493,12 @@ class Server:
         return replace(said, connect_urls=urls, ws_connect_urls=ws_urls, leafnode_urls=leafnode_urls)
 
     def _build_broker_options(self, announcement: Announcement, security: SecurityConfig) -> BrokerOptions:
-        limits = self.options.limits
-        return BrokerOptions(
+        return replace(
+            build_broker_options(self.options, memory=self._capacity.memory, storage=self._capacity.storage),
             server_name=self.name,
             server_id=self.server_id,
-            host=self.options.host,
             port=self.port,
             announcement=announcement,
-            jetstream=self.options.jetstream,
-            domain=self.options.js.domain,
-            default_js_domains=self.options.default_js_domains,
-            new_reply_subjects=self.options.new_reply_subjects,
-            max_payload=limits.max_payload,
-            max_control_line=limits.max_control_line,
-            max_connections=limits.max_connections,
-            max_closed_clients=max(limits.max_closed_clients, 0),
-            max_subscriptions=limits.max_subscriptions,
-            max_sub_tokens=limits.max_subject_tokens,
-            ping_interval=limits.ping_interval,
-            websocket_ping_interval=self.options.websocket.ping_interval if self.options.websocket is not None else 0,
-            ping_max=limits.ping_max,
-            sync_interval=self.options.js.sync_interval,
-            sync_always=not self.options.js.defers_fsync,
-            profile=self._emulated_release_profile(),
-            bounds=self._capacity.jetstream_bounds(self.options.js),
-            headers=not self.options.no_header_support,
             passwords_outside=True,
             security=security,
             xkey=self._keys.xkey,
@@ -552,12 +528,10 @@ class Server:
                 )
                 return self.broker, None
             from refjs.core.cluster.node import Node
-            from refjs.core.cluster.options import ClusterOptions
 
-            me = ServerId(self.name)
             member = Node(
                 options,
-                ClusterOptions(me, [me], joins=True, window=_WINDOW, routes_time_out=True),
+                build_cluster_options(self.options, self.name),
                 disk=self._disk if self._disk is not None else MemoryDisk(),
                 now=now,
                 seed=seed,
@@ -570,7 +544,6 @@ class Server:
             raise StartError(f"Can't start JetStream: {error}") from error
         except ClaimsError as error:
             raise StartError(str(error)) from error
-        _set_placement_tags_and_rules(member, self.options)
         self.broker = member.broker
         return member, member
 
@@ -578,12 +551,6 @@ class Server:
         """Return the keys that encrypt the store."""
         js = self.options.js
         return encryption.ConfiguredKeys(js.cipher, js.key, js.prev_key) if js.key else NoKeys()
-
-    def _emulated_release_profile(self) -> Profile:
-        """Return the behaviour profile of the emulated nats-server release, with the configured overrides applied."""
-        js = self.options.js
-        most = js.default_max_consumers or DEFAULT.default_max_consumers
-        return replace(DEFAULT, strict_json=js.strict, default_max_consumers=most)
 
     async def _start_monitor(self, node: EventLoop, sockets: Sockets) -> None:
         from refjs.server.monitor import Monitor
@@ -611,11 +578,3 @@ class Server:
     def _stop_with_fatal_error(self, error: Exception) -> None:
         if not self.failure.done():
             self.failure.set_exception(error)
-
-
-def _set_placement_tags_and_rules(member: Node, options: ServerOptions) -> None:
-    """Set this server's placement tags, and the rules for placing streams when this server is the meta leader."""
-    from refjs.core.cluster.placement import Spread
-
-    member.cluster.tags = list(options.tags)
-    member.cluster.spread = Spread(options.js.unique_tag.lower(), options.js.max_ha_assets)

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import Final, final
 
+from refjs.conf.options import ServerOptions, WebSocketConfig
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.account.connection_kind import ConnectionKind, Cookies
 from refjs.core.engine.announcement import Endpoint
@@ -29,7 +30,6 @@ from refjs.server.listen import (
 )
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.options import ServerOptions, WebSocketConfig
 
 _UNSAFE: Final = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"
 

@@ -8,8 +8,8 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from refjs.conf.options import ServerOptions
     from refjs.core.types.units import SECOND
-    from refjs.server.options import ServerOptions
     from refjs.support.durations import nanoseconds
     from refjs.testing import identities
     from refjs.testing.cluster import ClusterProcesses
@@ -24,7 +24,7 @@ else:
         "server",
         {
             __name__: ("identities",),
-            "refjs.server.options": ("ServerOptions",),
+            "refjs.conf.options": ("ServerOptions",),
             "refjs.testing.cluster": ("ClusterProcesses",),
             "refjs.support.durations": ("nanoseconds",),
             "refjs.testing.inprocess": ("InProcessServer",),

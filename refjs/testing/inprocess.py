@@ -10,14 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self, final
 
+from refjs.conf.options import ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.control.advance import advance
 from refjs.control.client import Control
 from refjs.control.hub import Hub
 from refjs.control.local import HubThread
 from refjs.core.types.units import MINUTE, Nanos
 from refjs.server.log.logs import Log
-from refjs.server.options import ServerOptions
-from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
 from refjs.support.durations import Duration, nanoseconds
 

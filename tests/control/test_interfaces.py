@@ -20,11 +20,11 @@ from jsonschema import Draft202012Validator
 from websockets.sync.client import connect as open_websocket
 
 from refjs.cli.main import main
+from refjs.conf.options import ServerOptions
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, connect, serve
 from refjs.control.hub import resolve_operation_handler
 from refjs.control.operations import OPERATIONS, TOKEN_VARIABLE
 from refjs.server.commands.command_line import Run, parse_command_line
-from refjs.server.options import ServerOptions
 from refjs.testing import RefjsServer
 from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.manual import sections

@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 import pytest
 from nats.aio.msg import Msg
 
+from refjs.conf.options import Limits, ServerOptions
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, reactions
 from refjs.core.types.units import MILLISECOND
-from refjs.server.options import Limits, ServerOptions
 from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.waiting import until_async
 

@@ -9,6 +9,8 @@ from typing import Final, NamedTuple
 
 import pytest
 
+from refjs.conf.options import ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,
@@ -17,8 +19,6 @@ from refjs.core.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.server.options import ServerOptions
-from refjs.server.ports import RANDOM_PORT
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.differential.monitoring import Json, comparable, keys

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from refjs.conf.options import ClusterConfig, MonitorConfig, NotServed, ServerOptions
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.server.commands.command_line import Refuse, Run, ShowUsage, ShowVersion, parse_command_line
 from refjs.server.commands.flags import usage
-from refjs.server.options import ClusterConfig, MonitorConfig, NotServed, ServerOptions
 from refjs.testing.peer import find_nats_server
 
 RUNS = [

@@ -9,8 +9,8 @@ from concurrent.futures import Future
 
 import pytest
 
+from refjs.conf.options import Limits, ServerOptions, WebSocketConfig
 from refjs.core.types.units import MILLISECOND, SECOND
-from refjs.server.options import Limits, ServerOptions, WebSocketConfig
 from tests.support.serving import HOST, Serving
 
 GRACE_SECONDS = 0.1

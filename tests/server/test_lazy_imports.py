@@ -61,7 +61,7 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.log",
         "refjs.server.machine",
         "refjs.server.machine.lazy_modules",
-        "refjs.server.ports",
+        "refjs.conf.ports",
         "refjs.server.settings",
         "refjs.support.core_build",
         "refjs.core.lazy_dataclass",
@@ -125,7 +125,7 @@ def test_ports_open_before_the_settings_are_loaded(tmp_path: Path) -> None:
     command = [sys.executable, "-S", "-c", _AT_BIND, "-c", str(config)]
     loaded = subprocess.run(command, capture_output=True, text=True, check=True, env=ENVIRONMENT).stdout.split()
     assert "refjs.conf.parser" in loaded
-    assert {*_SLOW_TO_LOAD, "refjs.server.options"} & set(loaded) == set()
+    assert {*_SLOW_TO_LOAD, "refjs.conf.options"} & set(loaded) == set()
 
 
 @pytest.mark.req("PRO-INF-002")

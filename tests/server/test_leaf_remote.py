@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import LeafConfig, LeafRemote, ServerOptions
 from refjs.core.broker.monitoring.pages import Answer
 from refjs.core.wire.leaf_info import LeafInfo, parse_info
 from refjs.server.links.leafnode_remote import Credentials, CredentialsError, Urls, host_port_of
 from refjs.server.listen import StartError
-from refjs.server.options import LeafConfig, LeafRemote, ServerOptions
 from refjs.server.settings.urls import Url
 from refjs.testing.cluster import free_ports
 from refjs.testing.identities import credentials, user_key

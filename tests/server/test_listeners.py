@@ -7,11 +7,11 @@ import socket
 
 import pytest
 
+from refjs.conf.options import ServerOptions, WebSocketConfig
 from refjs.server.current_config import CurrentConfig
 from refjs.server.listen import Sockets, StartError, split_address
 from refjs.server.listeners import Listeners
 from refjs.server.log.logs import Log
-from refjs.server.options import ServerOptions, WebSocketConfig
 from tests.support.serving import HOST, Serving
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import Limits
 from refjs.core.broker.monitoring.pages import Answer
 from refjs.core.engine.events import (
     CloseConnection,
@@ -34,7 +35,6 @@ from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.files import FileDisk
 from refjs.server.machine.syncs import PendingSync
-from refjs.server.options import Limits
 
 MEGABYTE = 1 << 20
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.conf.values import ConfigError
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
@@ -20,7 +21,6 @@ from refjs.server.log.logs import Log
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
 from refjs.server.operators import open_claim_store, with_trusted_operators
-from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import account_key, account_token, operator_key, operator_token, user_key, user_token
 from tests.support.saved_files import ways_to_save

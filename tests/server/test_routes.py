@@ -11,6 +11,7 @@ from pathlib import Path
 import bcrypt
 import pytest
 
+from refjs.conf.options import ClusterConfig, ServerOptions
 from refjs.core.cluster import node as cluster
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.routes import frames
@@ -27,7 +28,6 @@ from refjs.server.links.routes import Routes
 from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
-from refjs.server.options import ClusterConfig, ServerOptions
 
 CONFIG = ClusterConfig("C", "127.0.0.1", -1)
 

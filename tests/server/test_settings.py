@@ -11,6 +11,19 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from refjs.conf.options import (
+    ClusterConfig,
+    JetStreamConfig,
+    LeafConfig,
+    LeafRemote,
+    LeafUser,
+    Limits,
+    MonitorConfig,
+    ResolverConfig,
+    ResolverKind,
+    ServerOptions,
+    WebSocketConfig,
+)
 from refjs.conf.values import ConfigError
 from refjs.core.account.config import (
     AccountConfig,
@@ -33,19 +46,7 @@ from refjs.core.account.config import (
 )
 from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands.command_line import Approve, Refuse, Run, parse_command_line
-from refjs.server.options import (
-    ClusterConfig,
-    JetStreamConfig,
-    LeafConfig,
-    LeafRemote,
-    LeafUser,
-    Limits,
-    MonitorConfig,
-    ResolverConfig,
-    ResolverKind,
-    ServerOptions,
-    WebSocketConfig,
-)
+from refjs.server.default_store import find_jetstream_dir
 from refjs.server.reload import reuse_unchanged_auth_entries
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
@@ -331,12 +332,12 @@ def test_arbitrary_values_do_not_crash_the_config_reader(fields: dict[str, str])
 @pytest.mark.req("CFG-CLI-006")
 def test_jetstream_dir_is_under_store_dir_or_the_state_directory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Files are kept in ``jetstream`` under the configured directory, or under the user's state directory."""
-    assert ServerOptions(store_dir="/d").jetstream_dir == Path("/d/jetstream")
+    assert find_jetstream_dir("/d") == Path("/d/jetstream")
     monkeypatch.setenv("XDG_STATE_HOME", "/elsewhere")
-    assert ServerOptions().jetstream_dir == Path("/elsewhere/refjs/jetstream")
+    assert find_jetstream_dir("") == Path("/elsewhere/refjs/jetstream")
     monkeypatch.setenv("XDG_STATE_HOME", "relative")
     monkeypatch.setenv("HOME", "/people/ann")
-    assert ServerOptions().jetstream_dir == Path("/people/ann/.local/state/refjs/jetstream")
+    assert find_jetstream_dir("") == Path("/people/ann/.local/state/refjs/jetstream")
 
 
 def test_flags_override_the_config_file(tmp_path: Path) -> None:

@@ -8,8 +8,8 @@ import tracemalloc
 
 import pytest
 
+from refjs.conf.options import Limits, ServerOptions, WebSocketConfig
 from refjs.core.types.units import MILLISECOND, SECOND
-from refjs.server.options import Limits, ServerOptions, WebSocketConfig
 from tests.support.serving import HOST, TIMEOUT_SECONDS, Serving, wait_for_log
 from tests.support.websocket_bytes import BINARY, frame, request
 

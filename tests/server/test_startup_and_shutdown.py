@@ -16,11 +16,11 @@ from typing import Final
 
 import pytest
 
+from refjs.conf.options import ClusterConfig, ServerOptions
 from refjs.server.links import routes
 from refjs.server.listen import bound_port
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
-from refjs.server.options import ClusterConfig, ServerOptions
 from refjs.server.server import Server
 from refjs.testing.cluster import free_ports
 from tests.support.serving import Serving
@@ -69,7 +69,7 @@ def test_first_info_lists_all_cluster_urls(tmp_path: Path, monkeypatch: pytest.M
 def test_a_silent_route_does_not_block_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A server becomes ready while its first attempt to reach a silent peer is still in progress."""
     monkeypatch.setattr(routes, "_FIRST_ATTEMPTS_SECONDS", 0.01)
-    monkeypatch.setattr("refjs.server.links.route_remote._GREETING_SECONDS", 2 * _PATIENCE_SECONDS)
+    monkeypatch.setattr("refjs.server.links.route_remote._STEP_SECONDS", 2 * _PATIENCE_SECONDS)
 
     async def run(silent: int) -> None:
         async with _member("a", tmp_path, -1, silent):

@@ -13,9 +13,9 @@ import pytest
 from websockets.exceptions import ConnectionClosedError, ConnectionClosedOK
 from websockets.sync.client import ClientConnection, connect
 
+from refjs.conf.options import Limits, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.core.account.config import ConnectionType, SecurityConfig, UserConfig
 from refjs.core.types.units import MILLISECOND
-from refjs.server.options import Limits, ServerOptions, TlsConfig, WebSocketConfig
 from tests.support.certificates import Authority
 from tests.support.serving import HOST, Serving, wait_for_log
 

@@ -11,9 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Self, TypeVar, final
 
+from refjs.conf.options import ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.server.commands import running
-from refjs.server.options import ServerOptions
-from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
 
 T = TypeVar("T")

@@ -15,8 +15,8 @@ from typing import Any, Self, TypeVar, final
 
 import uvloop
 
+from refjs.conf.options import ServerOptions
 from refjs.server.log.logs import Log
-from refjs.server.options import ServerOptions
 from refjs.server.server import Server
 
 T = TypeVar("T")

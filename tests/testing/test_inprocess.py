@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import MonitorConfig
 from refjs.control import ControlError, connect
 from refjs.server.listen import StartError
-from refjs.server.options import MonitorConfig
 from refjs.server.settings.top import read_config
 from refjs.testing import SECOND, InProcessServer, RefjsServer, ServerOptions
 from tests.control.helpers import Shop, coroutine

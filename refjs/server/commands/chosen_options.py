@@ -6,13 +6,13 @@ import re
 from dataclasses import replace
 from typing import Final
 
+from refjs.conf.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
+from refjs.conf.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
 from refjs.conf.values import ConfigError, Value
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.server.commands.flags import Values
 from refjs.server.layers import tls
-from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
-from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
 from refjs.server.settings import top
 from refjs.server.settings.unsupported import Tolerance, check_support
 from refjs.server.settings.urls import parse_url, redact_url

@@ -13,8 +13,8 @@ from refjs.server.commands.flags import BadFlag, Values, read_flags
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from refjs.conf.options import ServerOptions
     from refjs.conf.values import Value
-    from refjs.server.options import ServerOptions
 
     Prepare: TypeAlias = Callable[[Values], dict[str, Value] | None]
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.options import ServerOptions
 from refjs.conf.values import ConfigError
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
 from refjs.server.listen import StartError
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.operators import with_trusted_operators
-from refjs.server.options import ServerOptions
 from refjs.server.reload import check_and_describe_changes
 from refjs.server.settings.check import check
 from refjs.server.settings.unsupported import format_warning

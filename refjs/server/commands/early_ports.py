@@ -16,7 +16,7 @@ import gc
 import os
 from typing import TYPE_CHECKING, TypeAlias, final
 
-from refjs.server.ports import ANY_HOST, DEFAULT_PORT, DEFAULT_ROUTE_PORT, RANDOM_PORT
+from refjs.conf.ports import ANY_HOST, DEFAULT_PORT, DEFAULT_ROUTE_PORT, RANDOM_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -12,8 +12,8 @@ import re
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
+from refjs.conf.ports import DEFAULT_PORT
 from refjs.core.types.digits import parse_u64
-from refjs.server.ports import DEFAULT_PORT
 
 
 @unique

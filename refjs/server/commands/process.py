@@ -27,9 +27,9 @@ from refjs.server.commands.early_ports import EarlyPorts
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from refjs.conf.options import ServerOptions
     from refjs.server.commands.flags import Values
     from refjs.server.listen import Sockets
-    from refjs.server.options import ServerOptions
 
 CLEAN: Final = 0
 CANNOT_START: Final = 1

@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
+from refjs.conf.options import ServerOptions
 from refjs.conf.values import ConfigError
 from refjs.core.types.log_line import Level
 from refjs.server.commands.chosen_options import options_from_file_and_flags
@@ -29,7 +30,6 @@ from refjs.server.log.logs import Log
 from refjs.server.machine import memory
 from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.server.machine.loop import run_loop
-from refjs.server.options import ServerOptions
 from refjs.server.server import Server
 from refjs.server.settings.check import check
 

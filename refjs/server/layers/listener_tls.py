@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from refjs.conf.options import TlsConfig
 from refjs.server.layers import tls
 from refjs.server.listen import StartError
-from refjs.server.options import TlsConfig
 
 
 def load_tls_settings(config: TlsConfig | None, error_prefix: str = "") -> tls.TlsSettings | None:

@@ -11,8 +11,8 @@ import re
 import ssl
 from typing import Final
 
+from refjs.conf.options import TlsConfig
 from refjs.server.layers import certificates
-from refjs.server.options import TlsConfig
 from refjs.support.input_files import check_input_file, read_input_file
 
 _BLOCK: Final = re.compile(rb"^(?:\xef\xbb\xbf)?-----BEGIN ([^\r\n]+)-----\r?$", re.MULTILINE)

@@ -13,6 +13,7 @@ from typing import Final, Protocol, assert_never, final
 
 import h11
 
+from refjs.conf.options import WebSocketConfig
 from refjs.core.account.connection_kind import Cookies, TlsState
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND
@@ -28,7 +29,6 @@ from refjs.server.layers.websocket_upgrade import (
 )
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
-from refjs.server.options import WebSocketConfig
 
 _TLS_FAILED: Final = "TLS handshake error: "
 _NO_HOST: Final = "Missing mandatory Host: header"

@@ -17,9 +17,9 @@ from urllib.parse import urlsplit
 
 import h11
 
+from refjs.conf.options import WebSocketConfig
 from refjs.core.account.connection_kind import Cookies
 from refjs.core.lazy_dataclass import dataclass
-from refjs.server.options import WebSocketConfig
 
 _ACCEPT_SALT: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _KEY_SIZE: Final = 16

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from refjs.conf.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.core.account.config import GLOBAL
 from refjs.core.types.time_text import format_duration
 from refjs.server.log.go_text import go_bool, go_seconds
-from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.server.settings.urls import redact_url
 from refjs.support.redaction import REDACTED
 

@@ -15,6 +15,8 @@ from typing import Final, final
 
 from nacl.signing import SigningKey
 
+from refjs.conf.options import LeafRemote, TlsConfig
+from refjs.conf.ports import DEFAULT_LEAF_PORT
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, encode_public_key
 from refjs.core.account.config import GLOBAL
 from refjs.core.engine.cluster_state import RemoteView
@@ -30,8 +32,6 @@ from refjs.server.layers.transport import Upper
 from refjs.server.links.dialing import candidate_tls_server_names, describe_dial_failure, try_each_tls_name
 from refjs.server.links.leafnode_connection import HubConnection
 from refjs.server.listen import StartError, at, split_address
-from refjs.server.options import LeafRemote, TlsConfig
-from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
 from refjs.support.input_files import read_text_file
 

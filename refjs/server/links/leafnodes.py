@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
+from refjs.conf.options import LeafConfig, LeafRemote, LeafUser, ServerOptions
 from refjs.core.account.config import GLOBAL, AccountConfig, SecurityConfig, UserConfig
 from refjs.core.engine.cluster_state import RemoteView
 from refjs.core.engine.leaf_options import LeafOptions
@@ -17,7 +18,6 @@ from refjs.server.links.leafnode_reload import RemoteKey, remote_key
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port, split_address
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.options import LeafConfig, LeafRemote, LeafUser, ServerOptions
 from refjs.server.settings.extension import find_refused_hub_domain
 
 _LOCAL: Final = ("127.", "[::1]")

@@ -28,12 +28,12 @@ from refjs.core.cluster.routes.frames import (
 )
 from refjs.core.cluster.routes.hello import Hello
 from refjs.core.cluster.routes.messages import PeerMessage
+from refjs.core.cluster.routes.table import DUPLICATE
 from refjs.core.engine.cluster_state import RouteView
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import Nanos
 from refjs.server.connection import Host, SocketConnection
 
-DUPLICATE: Final = "Duplicate Route"
 BACKLOG_FULL: Final = 8 << 20
 """The size of the write buffer at which the publishers of routed messages are paused. They continue at half of it."""
 _CONGESTED_BYTES: Final = (3, 4)

@@ -7,26 +7,24 @@ import random
 from dataclasses import replace
 from typing import Final, Protocol, final
 
+from refjs.conf.options import ClusterConfig, TlsConfig
+from refjs.conf.ports import DEFAULT_ROUTE_PORT
 from refjs.core.cluster.routes.frames import encode_handshake_error
 from refjs.core.cluster.routes.hello import NOT_REFJS_TEXT, Hello
+from refjs.core.cluster.routes.table import DUPLICATE, HANDSHAKE_TIMEOUT, RECONNECT_DELAY, RECONNECT_JITTER
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
 from refjs.server.links.dialing import candidate_tls_server_names, describe_dial_failure, try_each_tls_name
-from refjs.server.links.route_connection import DUPLICATE, DialedRoute, RouteCluster
+from refjs.server.links.route_connection import DialedRoute, RouteCluster
 from refjs.server.listen import at
-from refjs.server.options import ClusterConfig, TlsConfig
-from refjs.server.ports import DEFAULT_ROUTE_PORT
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
 
-_CONNECT_SECONDS: Final = 2.0
-_GREETING_SECONDS: Final = 2.0
-_APART: Final[Nanos] = SECOND
-"""The delay between connection attempts."""
+_STEP_SECONDS: Final = HANDSHAKE_TIMEOUT / SECOND
 _APART_MAX: Final[Nanos] = 30 * SECOND
 """The maximum delay between connection attempts if ``connect_backoff`` is enabled."""
-_JITTER: Final = 0.3
+_JITTER: Final = RECONNECT_JITTER / RECONNECT_DELAY
 _REPORTED_FIRST: Final = 10
 _REPORTED_EVERY: Final = 3600
 _OR_FOR_CLIENTS: Final = "; check that this is not a client port"
@@ -108,7 +106,7 @@ class RouteRemote:
             is_needed = self._keeper.has_no_routes() if leads_back else not self._keeper.has_route_to(peer)
             if is_needed:
                 await self._connect_and_run_route()
-            wait = _APART << min(self._attempts, 5) if self._keeper.config.connect_backoff else _APART
+            wait = RECONNECT_DELAY << (min(self._attempts, 5) if self._keeper.config.connect_backoff else 0)
             seconds = min(wait, _APART_MAX) / SECOND
             await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
@@ -141,10 +139,8 @@ class RouteRemote:
         """Dial the peer and return whether the route was accepted. A duplicate route is not accepted."""
         layer = TlsClientLayer(route)
         host, port = self.url.host, self.url.port or DEFAULT_ROUTE_PORT
-        await asyncio.wait_for(
-            asyncio.get_running_loop().create_connection(lambda: layer, host, port), _CONNECT_SECONDS
-        )
-        theirs = await asyncio.wait_for(route.greeting, _GREETING_SECONDS)
+        await asyncio.wait_for(asyncio.get_running_loop().create_connection(lambda: layer, host, port), _STEP_SECONDS)
+        theirs = await asyncio.wait_for(route.greeting, _STEP_SECONDS)
         ours = self._keeper.hello()
         self.record_peer_identity(theirs)
         if theirs.server_id == ours.server_id:
@@ -164,7 +160,7 @@ class RouteRemote:
         mine = (user, password) if user else (self._keeper.config.user, self._keeper.config.password)
         route.answer(replace(ours, user=mine[0], password=mine[1]), theirs)
         try:
-            refused = await asyncio.wait_for(route.welcome, _GREETING_SECONDS)
+            refused = await asyncio.wait_for(route.welcome, _STEP_SECONDS)
         except ConnectionResetError as error:
             raise ConnectionResetError(layer.failure or "connection closed before the peer responded") from error
         if refused not in ("", DUPLICATE):

@@ -1,7 +1,6 @@
-"""Manages a server's routes: tracks connected peers, resolves duplicate routes and gossips cluster addresses.
+"""Manages a server's routes: accepts and dials connections, checks credentials and gossips cluster addresses.
 
-If two servers dial each other at the same time, the route dialed by the server with the greater ID is kept. Each server
-advertises the addresses of its peers, so one configured route is enough to join a cluster.
+Each server advertises the addresses of its peers, so one configured route is enough to join a cluster.
 """
 
 from __future__ import annotations
@@ -13,11 +12,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol, final
 
+from refjs.conf.options import ClusterConfig
 from refjs.core.broker.clients.static_users import is_bcrypt_hash
 from refjs.core.cluster.routes import frames
-from refjs.core.cluster.routes.bootstrap import Bootstrap
 from refjs.core.cluster.routes.events import (
-    ClusterBootstrapped,
     NodeEffect,
     PeerFound,
     PeerLost,
@@ -26,6 +24,7 @@ from refjs.core.cluster.routes.events import (
 )
 from refjs.core.cluster.routes.hello import Hello, duplicate_name_error, incompatibility_reason
 from refjs.core.cluster.routes.messages import PeerMessage
+from refjs.core.cluster.routes.table import DUPLICATE, PING_INTERVAL, RouteTable, count_configured_peers, is_route_stale
 from refjs.core.engine.cluster_state import RouteView
 from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Effect, Event
@@ -38,7 +37,7 @@ from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
 from refjs.server.links.leafnodes import UNCOMPRESSED
-from refjs.server.links.route_connection import BACKLOG_FULL, DUPLICATE, AcceptedRoute, DialedRoute, RouteConnection
+from refjs.server.links.route_connection import BACKLOG_FULL, AcceptedRoute, DialedRoute, RouteConnection
 from refjs.server.links.route_remote import RouteRemote, host_port_of, parse_route_url
 from refjs.server.listen import (
     BACKLOG,
@@ -51,18 +50,11 @@ from refjs.server.listen import (
     split_address,
 )
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.options import ClusterConfig
 from refjs.server.paused_publishers import PausedPublishers
 
-_PING_INTERVAL: Final[Nanos] = 2 * SECOND
-_PING_MAX: Final = 2
-_STANDSTILL_MAX: Final[Nanos] = 30 * SECOND
-"""How long a route stays open by default if the peer is silent, but its operating system still acknowledges data."""
 _REPEATED: Final[Nanos] = 60 * SECOND
 _FIRST_ATTEMPTS_SECONDS: Final = 0.5
 """How long a starting server waits for its first route attempts. Most clients wait two seconds for INFO."""
-_ALIVE: Final[Nanos] = 3 * SECOND
-"""A peer server is considered alive if it has sent data within the last three seconds."""
 
 
 class Decide(Protocol):
@@ -106,19 +98,15 @@ class Routes:
             except ListenError as error:
                 raise StartError(f"Error listening on router port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
-        self._hello = _add_auth_and_tls_to_hello(replace(hello, route=self._advertised_address()), config)
-        self._bootstrap = Bootstrap(hello.name)
+        hello = _add_auth_and_tls_to_hello(replace(hello, route=self._advertised_address()), config)
+        self._table = RouteTable[RouteConnection](hello)
         self._remotes: dict[str, RouteRemote] = {}
-        self._links: dict[str, RouteConnection] = {}
-        """The active routes, keyed by the peer's server name."""
         self._server: asyncio.Server | None = None
         self._watch: asyncio.TimerHandle | None = None
         self._logged_errors: dict[int, Nanos] = {}
         """The time at which each route handshake error was last logged, keyed by a hash of the host and message."""
         self._closed = False
         self._all_tried = asyncio.Event()
-        self._agreed = False
-        """Whether this server has already started to bootstrap a JetStream cluster with its peers."""
         self._announced = Endpoints()
         self.settings = current.routes
         self.stalled_clients = 0
@@ -144,8 +132,8 @@ class Routes:
         """Start accepting routes and dialing the configured routes."""
         self._node = node
         self.log = node.log
-        self.log.write_info(f"Cluster name is {self._hello.cluster}")
-        if self._hello.dynamic:
+        self.log.write_info(f"Cluster name is {self._table.hello.cluster}")
+        if self._table.hello.dynamic:
             self.log.write(Level.WARN, "Cluster name was dynamically generated, consider setting one")
         if self.config.compression not in UNCOMPRESSED:
             text = f'compression "{self.config.compression}" is not supported by refjs, routes are not compressed'
@@ -174,14 +162,13 @@ class Routes:
         user name, password or pinned certificate is no longer valid. All other routes stay open.
         """
         config = self.config
-        named = replace(self._hello, cluster=config.name, dynamic=False) if config.name else self._hello
-        self._broadcast_hello_if_changed(
-            replace(named, route=self._advertised_address(), connect_urls=urls, ws_connect_urls=ws_urls)
-        )
+        named = replace(self._table.hello, cluster=config.name, dynamic=False) if config.name else self._table.hello
+        hello = replace(named, route=self._advertised_address(), connect_urls=urls, ws_connect_urls=ws_urls)
+        self._table.broadcast_hello_if_changed(_add_auth_and_tls_to_hello(hello, config))
         for remote in self._remotes.values():
             remote.configured = False
         self._dial_configured_routes()
-        for route in list(self._links.values()):
+        for route in list(self._table.routes.values()):
             if isinstance(route, AcceptedRoute):
                 route.close_if_not_pinned(config.tls)
                 self._check_peer_credentials(route, partial(self._close_if_unauthorized, route))
@@ -190,14 +177,6 @@ class Routes:
     def _close_if_unauthorized(self, route: AcceptedRoute, *, matches: bool) -> None:
         if not matches and not route.is_closing:
             route.refuse("Authorization Violation")
-
-    def _broadcast_hello_if_changed(self, hello: Hello) -> None:
-        """Send this server's details (``hello``) to all peers if the details have changed since they were last sent."""
-        hello = _add_auth_and_tls_to_hello(hello, self.config)
-        if hello != self._hello:
-            self._hello = hello
-            for route in self._links.values():
-                route.send(frames.encode_hello_update(hello))
 
     def _dial_configured_routes(self) -> None:
         for url in map(parse_route_url, self.config.routes):
@@ -227,7 +206,7 @@ class Routes:
             self._server.close()
         elif self._socket is not None:
             self._socket.close()
-        for route in list(self._links.values()):
+        for route in list(self._table.routes.values()):
             route.close("Server Shutdown")
 
     # -- called by the event loop ----------------------------------------------------------------------------------
@@ -240,7 +219,7 @@ class Routes:
         """
         here, batch = frames.split_local_and_peer_effects(effects)
         for peer, outgoing in batch.items():
-            route = self._links.get(peer)
+            route = self._table.routes.get(peer)
             if route is not None:
                 route.send_to_peers(outgoing)
                 # Raft has its own flow control, and a slow follower must not hold up a stream's publishers.
@@ -250,13 +229,12 @@ class Routes:
 
     def stop_advertising(self) -> Endpoints:
         """Stop advertising this server and creating routes, and return the remaining URLs. Routes stay open."""
-        self._hello = replace(self._hello, connect_urls=(), ws_connect_urls=(), leafnode_urls=())
         for remote in self._remotes.values():
             remote.stop_reconnecting()
         if self._server is not None:
             self._server.close()
-        for route in self._links.values():
-            route.send(frames.encode_hello_update(self._hello))
+        hidden = replace(self._table.hello, connect_urls=(), ws_connect_urls=(), leafnode_urls=())
+        self._table.broadcast_hello_if_changed(hidden)
         self._announced = self._collect_endpoints_to_advertise()
         return self._announced
 
@@ -264,7 +242,7 @@ class Routes:
         """Return the monitoring data for the active routes."""
         # As in nats-server, a route to a configured server counts as solicited, even if that server dialed first.
         configured = {each.theirs.server_id for each in self._remotes.values() if each.configured and each.theirs}
-        views = [route.monitoring_view() for route in self._links.values()]
+        views = [route.monitoring_view() for route in self._table.routes.values()]
         return [
             replace(each, solicited=True, configured=True) if each.server_id in configured else each for each in views
         ]
@@ -309,9 +287,9 @@ class Routes:
 
     def unregister_connection(self, conn: ConnId, reason: str) -> None:
         """Handle a closed connection. If the connection was an active route, report the peer as lost."""
-        for name, route in list(self._links.items()):
+        for name, route in list(self._table.routes.items()):
             if route.connection_id == conn:
-                del self._links[name]
+                del self._table.routes[name]
                 address = route.address or (route.theirs.route if route.theirs is not None else "")
                 host = f", Host: {address}" if address else ""
                 route.log(Level.INFO, f"Router connection closed: {reason} - Remote: {name}{host}")
@@ -322,12 +300,12 @@ class Routes:
 
     def hello(self) -> Hello:
         """Return the ``Hello`` message that describes this server."""
-        return self._hello
+        return self._table.hello
 
     def find_incompatibility(self, theirs: Hello) -> str:
         """Return why the server that sent ``theirs`` cannot join this cluster, or an empty string if it can."""
         node = self._node.cluster
-        return incompatibility_reason(self._hello, theirs, REQUIRED_RULES if node is None else node.rules)
+        return incompatibility_reason(self._table.hello, theirs, REQUIRED_RULES if node is None else node.rules)
 
     def now(self) -> Nanos:
         """Return the current time."""
@@ -335,11 +313,11 @@ class Routes:
 
     def has_route_to(self, server_id: str) -> bool:
         """Return whether a route to the given server already exists."""
-        return any(route.theirs is not None and route.theirs.server_id == server_id for route in self._links.values())
+        return self._table.has_route_to(server_id)
 
     def has_no_routes(self) -> bool:
         """Return whether this server has no route at all."""
-        return not self._links
+        return not self._table.routes
 
     def on_peer_identified(self) -> None:
         """Update the cluster state after a route handshake has identified the server at a route address."""
@@ -394,8 +372,8 @@ class Routes:
             return
         if self._closed or not matches:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
-        elif not self._should_use_route(route, theirs):
-            other = self._find_peer_with_conflicting_name(theirs)
+        elif not self._table.should_use_route(route, theirs, self.now()):
+            other = self._table.find_peer_with_conflicting_name(theirs)
             route.refuse(DUPLICATE if other is None else duplicate_name_error(other, theirs))
         else:
             route.accept_route()
@@ -404,7 +382,7 @@ class Routes:
     def join(self, route: DialedRoute) -> bool:
         """Register an outbound route that the peer accepted. Return False if the route is a duplicate."""
         theirs = route.theirs
-        if self._closed or theirs is None or not self._should_use_route(route, theirs):
+        if self._closed or theirs is None or not self._table.should_use_route(route, theirs, self.now()):
             return False
         self._activate_route(route, theirs)
         return True
@@ -424,40 +402,17 @@ class Routes:
 
     # -- connected servers -----------------------------------------------------------------------------------------
 
-    def _should_use_route(self, route: RouteConnection, theirs: Hello) -> bool:
-        """Return whether a new route should be used, given any existing route to the same peer."""
-        known = self._links.get(theirs.name)
-        if known is None or known.theirs is None or known.is_closing or self.now() - known.heard > _ALIVE:
-            return True
-        if known.theirs.server_id != theirs.server_id:
-            return False
-        if known.solicited == route.solicited:
-            return True  # A server opens a second route to a peer only if its first route is dead.
-        return route.solicited == (self._hello.server_id > theirs.server_id)
-
-    def _find_peer_with_conflicting_name(self, theirs: Hello) -> Hello | None:
-        """Return the connected peer that uses the same server name as the new peer ``theirs``, if any.
-
-        If the two peers also have the same route address, the new peer is assumed to be the old peer after a restart,
-        and no name conflict is reported.
-        """
-        known = self._links.get(theirs.name)
-        other = known.theirs if known is not None else None
-        if other is None or other.server_id == theirs.server_id or other.route == theirs.route != "":
-            return None
-        return other
-
     def _activate_route(self, route: RouteConnection, theirs: Hello) -> None:
         """Make this connection the active route to the peer."""
-        known = self._links.get(theirs.name)
-        self._links[theirs.name] = route
+        known = self._table.routes.get(theirs.name)
+        self._table.routes[theirs.name] = route
         if known is not None:
             known.close(DUPLICATE)
         where = f" ({route.address})" if route.address else ""
         route.log(Level.INFO, f"Route connection created{where} - Remote: {theirs.name}")
         self._node.handle_cluster_event(PeerFound(ServerId(theirs.name), theirs.capabilities))
         self._dial_discovered_peers(route)
-        route.send(frames.encode_hello_update(self._hello))
+        route.send(frames.encode_hello_update(self._table.hello))
         self._bootstrap_and_notify_peers()
 
     def _dial_discovered_peers(self, route: RouteConnection) -> None:
@@ -468,7 +423,7 @@ class Routes:
             remote = self._remotes.get(address)
             if remote is not None and address == theirs.route:
                 remote.record_peer_identity(theirs)
-            if not address or address == self._hello.route or (remote is not None and not remote.given_up):
+            if not address or address == self._table.hello.route or (remote is not None and not remote.given_up):
                 continue
             remote = RouteRemote(parse_route_url(address), self, configured=False)
             if address == theirs.route:
@@ -480,34 +435,15 @@ class Routes:
         """Bootstrap the JetStream cluster if it is ready, and notify all peers if this server's details changed."""
         if self._closed:
             return
-        theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
-        bootstrapped = self._node.was_cluster_member
-        positions = [remote.theirs for remote in self._remotes.values() if remote.configured]
-        peers = {each.name for each in positions if each is not None} - {self._hello.name}
-        self._node.set_configured_peers(len(peers) + positions.count(None))
-        if self._hello.jetstream and not bootstrapped and not self._agreed:
-            waited = self._bootstrap.waits_for_peers
-            members = self._bootstrap.choose_initial_members(theirs, positions)
-            if self._bootstrap.waits_for_peers and not waited:
-                self.log.write_info(
-                    "JetStream is waiting for another server: all configured routes point to this server"
-                )
-            self._agreed = bool(members)
-            if members:
-                self.log.write_info(f"JetStream cluster is bootstrapping with {', '.join(members)}")
-                self._node.handle_cluster_event(ClusterBootstrapped(tuple(ServerId(name) for name in members)))
-        cluster, dynamic = self._hello.cluster, self._hello.dynamic
-        if dynamic:
-            dynamic, cluster = min([(each.dynamic, each.cluster) for each in (self._hello, *theirs)])
-        hello = replace(
-            self._hello,
-            cluster=cluster,
-            dynamic=dynamic,
-            bootstrapped=bootstrapped,
-            initial_members=self._bootstrap.initial_members,
-            routes=tuple(sorted(each.route for each in theirs if each.route)),
-        )
-        self._broadcast_hello_if_changed(hello)
+        table, waited = self._table, self._table.bootstrap.waits_for_peers
+        configured = [remote.theirs for remote in self._remotes.values() if remote.configured]
+        self._node.set_configured_peers(count_configured_peers(table.hello.name, configured))
+        agreed = table.advance_bootstrap(configured, is_member=self._node.was_cluster_member)
+        if table.bootstrap.waits_for_peers and not waited:
+            self.log.write_info("JetStream is waiting for another server: all configured routes point to this server")
+        if agreed is not None:
+            self.log.write_info(f"JetStream cluster is bootstrapping with {', '.join(agreed.members)}")
+            self._node.handle_cluster_event(agreed)
         said = self._collect_endpoints_to_advertise()
         if said != self._announced:
             self._announced = said
@@ -515,8 +451,8 @@ class Routes:
         self.on_connect_attempt_ended()
 
     def _collect_endpoints_to_advertise(self) -> Endpoints:
-        hello, before = self._hello, self._announced
-        theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
+        hello, before = self._table.hello, self._announced
+        theirs = self._table.list_peers()
         return Endpoints(
             hello.cluster,
             self._urls_to_advertise(hello.connect_urls, [each.connect_urls for each in theirs], before.clients),
@@ -540,12 +476,9 @@ class Routes:
 
     def _ping_peers_and_close_stale(self) -> None:
         """Ping every peer, and close the routes to peers that have stopped responding."""
-        interval = self.config.ping_interval or _PING_INTERVAL
-        allowed = interval * ((self.config.ping_max or _PING_MAX) + 1)
-        is_default = not (self.config.ping_interval or self.config.ping_max)
-        for route in list(self._links.values()):
-            silence = self.now() - route.heard
-            if silence > allowed and not (is_default and silence <= _STANDSTILL_MAX and route.is_peer_acking_tcp()):
+        interval = self.config.ping_interval or PING_INTERVAL
+        for route in list(self._table.routes.values()):
+            if is_route_stale(route, self.now(), self.config.ping_interval, self.config.ping_max):
                 route.log(Level.INFO, "Stale Client Connection - Closing")
                 route.abort_connection("Stale Connection")
             else:

@@ -10,10 +10,8 @@ import os
 from pathlib import Path
 from typing import Final, final
 
-from refjs.core.account.config import NO_LIMIT
-from refjs.core.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
+from refjs.conf.options import JetStreamConfig
 from refjs.core.lazy_dataclass import dataclass
-from refjs.server.options import JetStreamConfig
 
 _DEFAULT_MEMORY: Final = 256 << 20
 """JetStream's memory limit if the size of the physical memory is unknown."""
@@ -34,21 +32,6 @@ class Capacity:
     def max_storage(self, js: JetStreamConfig) -> int:
         """Return JetStream's storage limit, which is the configured value or the default."""
         return self.storage if js.max_storage < 0 else js.max_storage
-
-    def jetstream_bounds(self, js: JetStreamConfig) -> JetStreamBounds:
-        """Return JetStream's memory and storage limits as a ``JetStreamBounds`` object for the broker."""
-        return JetStreamBounds(
-            max_memory=max(js.max_memory, NO_LIMIT),
-            max_storage=max(js.max_storage, NO_LIMIT),
-            own_memory=self.memory,
-            own_storage=self.storage,
-            max_ack_pending=js.max_ack_pending,
-            max_request_batch=js.max_request_batch,
-            duplicate_window=js.duplicate_window,
-            batches=js.batches,
-            request_queue_limit=js.request_queue_limit or REQUEST_QUEUE_LIMIT,
-            info_queue_limit=js.info_queue_limit,
-        )
 
 
 def measure_default_limits(directory: Path) -> Capacity:

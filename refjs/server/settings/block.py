@@ -19,7 +19,7 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.support.redaction import REDACTED, redact_secrets
 
 if TYPE_CHECKING:
-    from refjs.server.options import NotServed
+    from refjs.conf.options import NotServed
 
 MAP: Final = "map[string]interface {}"
 ARRAY: Final = "[]interface {}"
@@ -57,7 +57,7 @@ class Notes:
 
     def not_served(self) -> tuple[NotServed, ...]:
         """Return the unsupported settings, sorted by location."""
-        from refjs.server.options import NotServed
+        from refjs.conf.options import NotServed
 
         return tuple(dict.fromkeys(NotServed(name, str(location)) for location, name in sorted(self._not_served)))
 

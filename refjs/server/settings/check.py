@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from refjs.conf.options import ClusterConfig, LeafConfig, LeafRemote, ResolverKind, ServerOptions, WebSocketConfig
 from refjs.conf.values import ConfigError
 from refjs.core.account.config import GLOBAL, SYSTEM, SecurityConfig
 from refjs.core.subject.account_hash import OWN, REMOTE, AccountHashError, expand_hash_placeholders
 from refjs.core.subject.grammar import is_valid_config_subject
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import format_duration
-from refjs.server.options import ClusterConfig, LeafConfig, LeafRemote, ResolverKind, ServerOptions, WebSocketConfig
 from refjs.server.settings.extension import NO_EXTEND, WILL_EXTEND
 from refjs.server.settings.urls import parse_url, redact_url
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.options import ClusterConfig
+from refjs.conf.ports import ANY_HOST
 from refjs.conf.values import Value
 from refjs.core.account.config import Permissions
-from refjs.server.options import ClusterConfig
-from refjs.server.ports import ANY_HOST
 from refjs.server.settings.addresses import read_listen_address
 from refjs.server.settings.authorization import Authorization, parse_authorization_block
 from refjs.server.settings.block import Block, Notes, go_type_name, iter_map_entries

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.conf.options import NotServed, ServerOptions
 from refjs.core.account.config import SYSTEM
-from refjs.server.options import NotServed, ServerOptions
 
 WILL_EXTEND: Final = "will_extend"
 NO_EXTEND: Final = "no_extend"

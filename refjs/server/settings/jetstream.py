@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import field, replace
 from typing import Final, final
 
+from refjs.conf.options import JetStreamConfig
 from refjs.conf.values import Location, Value
 from refjs.core.engine.server_quota import BatchLimits
 from refjs.core.lazy_dataclass import dataclass
@@ -12,7 +13,6 @@ from refjs.core.subject.functions import parse_integer
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import MINUTE, Nanos
-from refjs.server.options import JetStreamConfig
 from refjs.server.settings.accounts import parse_size_or_count_field
 from refjs.server.settings.block import Block, Notes, format_value_like_go, go_type_name, invalid_duration_message
 

@@ -6,13 +6,13 @@ import os
 import re
 from typing import Final
 
+from refjs.conf.options import LeafConfig, LeafRemote, LeafUser
+from refjs.conf.ports import ANY_HOST
 from refjs.conf.values import Location, Value
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
 from refjs.core.account.config import UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.options import LeafConfig, LeafRemote, LeafUser
-from refjs.server.ports import ANY_HOST
 from refjs.server.settings.addresses import read_leafnode_address
 from refjs.server.settings.authorization import parse_auth_timeout
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, go_type_name, wrong_type_message

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from refjs.conf.options import MonitorConfig, WebSocketConfig
+from refjs.conf.ports import ANY_HOST
 from refjs.conf.values import Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.options import MonitorConfig, WebSocketConfig
-from refjs.server.ports import ANY_HOST
 from refjs.server.settings.addresses import read_listen_address, read_monitor_addresses
 from refjs.server.settings.block import (
     MAP,

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from refjs.conf.options import ResolverConfig, ResolverKind
 from refjs.conf.values import Location, Value
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.jwt import ALGORITHMS, Verify, decode_jwt
@@ -15,7 +16,6 @@ from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import MINUTE, Nanos
 from refjs.server.claim_files import read_jwt_file
-from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.server.settings.block import Block, Notes, go_type_name, invalid_duration_message, iter_map_entries
 from refjs.server.settings.tls import parse_tls_config
 

@@ -7,7 +7,15 @@ from dataclasses import replace
 from typing import Final
 
 from refjs.conf.digest import compute_config_digest
+from refjs.conf.options import (
+    MAX_CONTROL_LINE,
+    MAX_PAYLOAD,
+    MAX_PENDING,
+    Limits,
+    ServerOptions,
+)
 from refjs.conf.parser import encoding_hint, parse_file
+from refjs.conf.ports import ANY_HOST, DEFAULT_PORT
 from refjs.conf.values import ConfigError, Location, Value
 from refjs.core.account.config import (
     GLOBAL,
@@ -22,14 +30,6 @@ from refjs.core.types.profile import DEFAULT
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.options import (
-    MAX_CONTROL_LINE,
-    MAX_PAYLOAD,
-    MAX_PENDING,
-    Limits,
-    ServerOptions,
-)
-from refjs.server.ports import ANY_HOST, DEFAULT_PORT
 from refjs.server.settings.accounts import accounts
 from refjs.server.settings.addresses import read_listen_address
 from refjs.server.settings.authorization import Authorization, check_method_conflicts, parse_authorization_block

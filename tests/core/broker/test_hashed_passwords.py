@@ -5,6 +5,8 @@ from __future__ import annotations
 import bcrypt
 import pytest
 
+from refjs.conf.options import ServerOptions
+from refjs.conf.ports import RANDOM_PORT
 from refjs.core.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.events import (
@@ -24,8 +26,6 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import ConnId
 from refjs.core.wire.leaf import LeafMessage, LeafParser
 from refjs.core.wire.parser import Parser
-from refjs.server.options import ServerOptions
-from refjs.server.ports import RANDOM_PORT
 from tests.support.raw_exchange import Answer, exchange
 from tests.support.served_in_thread import ServedInThread
 

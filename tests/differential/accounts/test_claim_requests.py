@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import ResolverConfig, ResolverKind
 from refjs.core.account.config import SecurityConfig, TrustConfig
 from refjs.core.account.external_services import ClaimStore, ExternalServices, MemoryClaims
 from refjs.core.engine.options import BrokerOptions
 from refjs.server.claim_files import ClaimFiles
 from refjs.server.machine.crypto import LibraryCrypto
-from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.testing.identities import (
     UNLIMITED,
     Key,

@@ -17,9 +17,9 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
+from refjs.conf.ports import RANDOM_PORT
 from refjs.conf.values import ConfigError
 from refjs.server.listen import StartError
-from refjs.server.ports import RANDOM_PORT
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.testing.cluster import ClusterProcesses, free_ports

@@ -16,10 +16,10 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import NameOID
 
+from refjs.conf.options import ServerOptions, TlsConfig
 from refjs.core.account.certificate import is_same_dn
 from refjs.server.layers.certificates import certificate_names
 from refjs.server.layers.tls import TlsConfigError, TlsSettings, client_context
-from refjs.server.options import ServerOptions, TlsConfig
 from tests.support.certificates import Authority, Pair
 from tests.support.serving import Serving
 

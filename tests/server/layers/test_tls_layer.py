@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from refjs.conf.options import TlsConfig
 from refjs.server.layers.tls import TlsSettings
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
-from refjs.server.options import TlsConfig
 from tests.support.certificates import Authority
 from tests.support.layer_ends import Listener, Wire
 

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from refjs.conf.options import WebSocketConfig
 from refjs.core.account.connection_kind import Cookies
 from refjs.server.layers.transport import Upper
 from refjs.server.layers.websocket_frames import Frames
 from refjs.server.layers.websocket_layer import WebSocketLayer
 from refjs.server.log.logs import Log
-from refjs.server.options import WebSocketConfig
 from tests.support.layer_ends import Listener, Wire
 from tests.support.websocket_bytes import BINARY, CLOSE, DEFLATE, PING, TEXT, close, deflate, frame, frames, request
 

@@ -8,11 +8,11 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, TypeAlias, final
 
+from refjs.conf.options import ServerOptions
 from refjs.conf.values import ConfigError
 from refjs.core.account.claims.nkey import Role
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
-from refjs.server.options import ServerOptions
 from refjs.server.reload import check_and_describe_changes
 from refjs.server.settings.check import check
 from refjs.testing.cluster import free_ports

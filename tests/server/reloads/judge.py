@@ -15,9 +15,9 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final, final
 
+from refjs.conf.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig
 from refjs.core.account.claims.jwt import encode_base64url
 from refjs.server.commands import running
-from refjs.server.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig
 from refjs.server.server import Server
 from refjs.testing.identities import user_token
 from tests.server.reloads.generator import HOST, ConfigPair, Settings, Site

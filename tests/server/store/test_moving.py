@@ -11,10 +11,11 @@ from typing import Any, Final
 
 import pytest
 
+from refjs.conf.options import ServerOptions
+from refjs.server.default_store import find_jetstream_dir
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
-from refjs.server.options import ServerOptions
 from refjs.server.store.moving import move_former_store
 from refjs.server.store.opening import open_store
 from refjs.testing.virtual import VirtualServer
@@ -159,4 +160,4 @@ def test_linked_store_stays_the_default(tmp_path: Path, monkeypatch: pytest.Monk
     (tmp_path / "state").mkdir()
     (tmp_path / link).symlink_to(former.parent.rename(tmp_path / "volume") if link == "tmp/nats" else former.parent)
     start()
-    assert (ServerOptions().jetstream_dir, read_files(former)) == (former, files)
+    assert (find_jetstream_dir(""), read_files(former)) == (former, files)

@@ -11,6 +11,7 @@ from zipfile import ZipFile
 
 import pytest
 
+from refjs.conf.options import ServerOptions
 from refjs.core.account.config import AccountConfig, SecurityConfig
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk
@@ -21,7 +22,6 @@ from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
-from refjs.server.options import ServerOptions
 from refjs.server.store.opening import open_store
 from refjs.testing.virtual import VirtualServer
 from tests.release.stores import samples

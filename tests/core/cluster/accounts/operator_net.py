@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from refjs.conf.options import ResolverConfig, ResolverKind
 from refjs.core.account.config import SecurityConfig, TrustConfig
 from refjs.core.account.external_services import ExternalServices, MemoryClaims
 from refjs.core.cluster.routes.events import PeerLost
@@ -16,7 +17,6 @@ from refjs.core.types.units import MILLISECOND, SECOND, ConnId, ServerId
 from refjs.core.wire import client as wire
 from refjs.server.claim_files import ClaimFiles
 from refjs.server.identity import ServerKeys
-from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.testing.identities import (
     JETSTREAM,
     UNLIMITED,

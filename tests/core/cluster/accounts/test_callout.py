@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import ResolverKind
 from refjs.core.account.claims.jwt import jwt_payload_json
 from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.core.account.external_services import ExternalServices
 from refjs.server.identity import ServerKeys
-from refjs.server.options import ResolverKind
 from refjs.testing.identities import Key, user_key, user_token
 from tests.core.broker.test_callout import ISSUER, Body, response, user_of
 from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet, User

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import ResolverKind
 from refjs.core.cluster.routes.events import PeerFound
 from refjs.core.types.units import MINUTE, SECOND, ServerId
-from refjs.server.options import ResolverKind
 from refjs.testing.identities import account_key, account_token, operator_key, token, user_key, user_token
 from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet, User
 from tests.support.cluster_net import EPOCH

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from refjs.conf.options import ResolverKind
 from refjs.core.types.units import SECOND
-from refjs.server.options import ResolverKind
 from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet
 
 FULL, CACHE, MEMORY = ResolverKind.FULL, ResolverKind.CACHE, ResolverKind.MEMORY

@@ -9,16 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import field
 from enum import Enum, unique
-from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from refjs.conf.ports import ANY_HOST, DEFAULT_PORT
 from refjs.core.account.config import NO_LIMIT, ConnectionType, Permissions, SecurityConfig
 from refjs.core.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND, Nanos
-from refjs.server.default_store import find_default_store
-from refjs.server.ports import ANY_HOST, DEFAULT_PORT
 
 VERSION: Final = DEFAULT.release
 """The nats-server version that refjs emulates and reports to clients."""
@@ -443,8 +441,3 @@ class ServerOptions:
     def new_reply_subjects(self) -> bool:
         """Whether ack and flow control subjects have the v2 format (CON-DLV-002)."""
         return dict(self.feature_flags).get("js_ack_fc_v2", False)
-
-    @property
-    def jetstream_dir(self) -> Path:
-        """The directory in which JetStream stores its files (CFG-CLI-006)."""
-        return Path(self.store_dir) / "jetstream" if self.store_dir else find_default_store()
