@@ -50,6 +50,7 @@ class FaultInterval:
             Mark.POWER_FAILED: "without power",
             Mark.WEATHER: "unreliable network",
             Mark.WIPED: "disk lost",
+            Mark.EMPTIED: "memory stream lost",
             Mark.JOINED: f"added to the cluster {self.detail}".strip(),
             Mark.GONE: "gone for good",
             Mark.REMOVED: "removed from the cluster",

@@ -22,7 +22,7 @@ _UNKNOWN: Final = KillKind("killed", "")
 _NOTICED: Final = KillKind("killed", "A killed server's routes close in this run, so its peers notice at once.")
 _SILENT: Final = KillKind(
     "killed silently",
-    "A silent kill is like a machine that disappears: its routes stay open, so its peers wait for an election timeout.",
+    "A silent kill is like a machine that disappears: its routes stay open, so its peers wait for a timeout.",
 )
 
 

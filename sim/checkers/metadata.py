@@ -171,6 +171,10 @@ def _check_placement(evidence: Evidence, stream: str, servers: Sequence[str], te
         for tag in terms.tags
         if tag not in evidence.tags.get(server, ())
     ]
+    prefix = "" if evidence.plan is None or evidence.plan.setup is None else evidence.plan.setup.unique_tag.lower()
+    zones = [tag.lower() for each in servers for tag in evidence.tags.get(each, ()) if tag.lower().startswith(prefix)]
+    if prefix and len(set(zones)) < len(zones) and not any(tag.startswith(prefix) for tag in terms.tags):
+        expected.append(f"replicas on servers whose tags {prefix}* differ")
     asked = [each for each in evidence.requests if each.record.target == stream and each.record.stream == terms]
     request = str(asked[-1]) if asked else f"placement of {stream}"
     actual = f"{stream} was assigned to {', '.join(servers) or 'no server'}"

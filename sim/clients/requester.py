@@ -86,3 +86,9 @@ def decode_response_or_raise(answer: bytes, kind: type[T], asked: str) -> T:
     if error is not None:
         raise UnexpectedResponseError(f"no error for {asked}", f"{error.description} ({error.err_code})")
     return msgspec.json.decode(answer, type=kind)
+
+
+def expect_equal(what: str, actual: object, wanted: object) -> None:
+    """Raise ``UnexpectedResponseError`` unless ``actual`` is the ``wanted`` value of ``what``."""
+    if actual != wanted:
+        raise UnexpectedResponseError(f"{what}: {wanted}" if wanted not in ("", True) else what, str(actual))

@@ -13,7 +13,7 @@ import msgspec
 from refjs.core.errors import table
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire.client import MsgReceived
-from sim.clients.requester import Object, Requester, UnexpectedResponseError, decode_response_or_raise
+from sim.clients.requester import Object, Requester, UnexpectedResponseError, decode_response_or_raise, expect_equal
 from sim.world.scheduler import Scheduler
 
 ADVISORIES: Final = "$JS.EVENT.ADVISORY."
@@ -150,11 +150,11 @@ class StreamProbe:
 
     def check_and_publish_to_streams(self) -> None:
         """Check each stream's replicas and consumers, publish to its subjects, and verify the account's totals."""
-        _expect_equal("well-formed advisories that match their subjects", self._malformed, "")
+        expect_equal("well-formed advisories that match their subjects", self._malformed, "")
         names = self._requester.request_api_or_raise("STREAM.NAMES", _Names).streams or ()
         for name in names:
             reported = self._request_stream_info(name)
-            _expect_equal(
+            expect_equal(
                 f"all replicas of {name} to be current", reported.cluster.are_all_replicas_current, wanted=True
             )
             for pattern in reported.config.subjects if name in self._own else ():
@@ -171,8 +171,8 @@ class StreamProbe:
     def _check_account_totals(self, streams: list[_Stream]) -> None:
         """Check that the account's usage figures equal the totals over its streams."""
         account = self._requester.request_api_or_raise("INFO", _Account)
-        _expect_equal("the stream count of the account", account.streams, len(streams))
-        _expect_equal(
+        expect_equal("the stream count of the account", account.streams, len(streams))
+        expect_equal(
             "the consumer count of the account", account.consumers, sum(each.state.consumer_count for each in streams)
         )
         for kind, used, reserved in (
@@ -180,12 +180,12 @@ class StreamProbe:
             ("memory", account.memory, account.reserved_memory),
         ):
             such = [each for each in streams if each.config.storage == kind]
-            _expect_equal(
+            expect_equal(
                 f"the bytes in {kind} storage",
                 used,
                 sum(each.state.bytes * len(each.cluster.servers) for each in such),
             )
-            _expect_equal(  # Each replica reserves ``max_bytes`` (CLU-ACC-003).
+            expect_equal(  # Each replica reserves ``max_bytes`` (CLU-ACC-003).
                 f"the bytes reserved in {kind} storage",
                 reserved,
                 sum(max(each.config.max_bytes, 0) * each.config.num_replicas for each in such),
@@ -193,7 +193,7 @@ class StreamProbe:
         self._requester.request_expecting_error("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
         later = self._requester.request_api_or_raise("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
-        _expect_equal("the increase in the API request and error counts of the account", counted, (2, 1))
+        expect_equal("the increase in the API request and error counts of the account", counted, (2, 1))
 
     def test_step_down_remove_delete(self) -> None:
         """Force a leader change on a test stream, remove one of the stream's peers, and delete the stream."""
@@ -221,10 +221,10 @@ class StreamProbe:
             f"a leader election advisory for {name}", lambda: self._recorded_advisory("LEADER_ELECTED", name).leader
         )
         leader = self._request_stream_info(name).cluster.leader
-        _expect_equal(
+        expect_equal(
             f"the leader in the advisory for {name}", leader, self._recorded_advisory("LEADER_ELECTED", name).leader
         )
-        _expect_equal(f"{former} to stop leading {name}", leader != former, wanted=True)
+        expect_equal(f"{former} to stop leading {name}", leader != former, wanted=True)
 
     def _test_peer_removal(self, name: str) -> None:
         before, endpoint = self._request_stream_info(name), f"STREAM.PEER.REMOVE.{name}"
@@ -245,7 +245,7 @@ class StreamProbe:
             )
 
         self._wait_until(f"another server to replace {leaving} as a replica of {name}", is_replaced)
-        _expect_equal(f"the state of {name} to be unchanged", self._request_stream_info(name).state, before.state)
+        expect_equal(f"the state of {name} to be unchanged", self._request_stream_info(name).state, before.state)
 
     def _request_stream_info(self, name: str) -> _Stream:
         return self._requester.request_api_or_raise(f"STREAM.INFO.{name}", _Stream)
@@ -259,8 +259,3 @@ class StreamProbe:
             if self._world.now > until:
                 raise UnexpectedResponseError(what, "none")
             self._requester.sleep_for(_LOOK_NS)
-
-
-def _expect_equal(what: str, actual: object, wanted: object) -> None:
-    if actual != wanted:
-        raise UnexpectedResponseError(f"{what}: {wanted}" if wanted not in ("", True) else what, str(actual))

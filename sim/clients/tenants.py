@@ -12,6 +12,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import ClientParser, ErrReceived, InfoReceived, PongReceived
+from sim.clients.account_audit import AccountAudit
 from sim.clients.application import RETRY_NS, Application
 from sim.clients.session import Answer, Caller, NoAnswer, Session, no_responders
 from sim.histories.records import AccountChanged, AccountChangeSent, LoginTried
@@ -67,6 +68,7 @@ class Tenants:
         """Start the operator and the users."""
         self._session.connect_with_retries()
         self._app.world.after(SECOND, self._make_random_account_change)
+        self._app.world.after(SECOND, AccountAudit(self._app, self, self._rng.fork().split()).play_rounds)
         for server in self._app.servers:
             for account in _ACCOUNTS:
                 probe = _Probe(self._app, self, server, account)

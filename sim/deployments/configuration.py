@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from refjs.conf.core_options import build_broker_options
+from refjs.conf.options import ClusterConfig, JetStreamConfig, ServerOptions
 from refjs.core.account.config import (
     GLOBAL,
     NO_LIMIT,
@@ -15,22 +17,26 @@ from refjs.core.account.config import (
 )
 from refjs.core.engine.events import SecurityChanged
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.types.units import MILLISECOND
 from sim.deployments.keys import Keys
+from sim.deployments.small_sizes import build_sizes, build_turn_limits
 from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings, TraceSettings
+from sim.world.setup import Setup
 
 OPERATOR: Final = UserConfig("operator", "secret")
 """The system account user that the simulated operator logs in as."""
 _CLIENT: Final = UserConfig("client", "secret")
 """The default user for connections that provide no credentials."""
+_DEFAULT_SYNC_INTERVAL: Final = JetStreamConfig().sync_interval
 
 
 @final
 class Configuration:
     """The configuration that a server reads at startup."""
 
-    def __init__(self) -> None:
+    def __init__(self, setup: Setup) -> None:
+        self._setup = setup
+        self.defers_fsync = False
         self.server = ServerSettings()
         self.keys = Keys()
         self.account: AccountSettings | None = None
@@ -49,14 +55,29 @@ class Configuration:
         self.account = settings
         return SecurityChanged(_build_security_config(settings))
 
-    def broker_options(self, name: str) -> BrokerOptions:
-        """Return the broker options for the server ``name``."""
-        server = self.server
-        bounds = JetStreamBounds(max_memory=server.max_memory or NO_LIMIT, max_storage=server.max_storage or NO_LIMIT)
-        options = BrokerOptions(server_name=name, server_id=name, bounds=bounds)
-        options.sync_interval = server.sync_interval_ms * MILLISECOND or options.sync_interval
-        if self.account is not None:
-            options.security = _build_security_config(self.account)
+    def build_server_options(self, name: str, cluster: str = "") -> ServerOptions:
+        """Return what the configuration file of the server ``name`` would say."""
+        server, setup = self.server, self._setup
+        js = JetStreamConfig(
+            max_memory=server.max_memory or NO_LIMIT,
+            max_storage=server.max_storage or NO_LIMIT,
+            sync_interval=server.sync_interval_ms * MILLISECOND or setup.sync_interval_ns or _DEFAULT_SYNC_INTERVAL,
+            defers_fsync=self.defers_fsync,
+            unique_tag=setup.unique_tag,
+        )
+        return ServerOptions(
+            name=name,
+            jetstream=name not in setup.names_without_jetstream,
+            tags=(*setup.tags.get(name, ()), *server.tags),
+            security=SecurityConfig() if self.account is None else _build_security_config(self.account),
+            cluster=ClusterConfig(cluster) if cluster else None,
+            js=js,
+        )
+
+    def build_broker_options(self, configured: ServerOptions) -> BrokerOptions:
+        """Return the options that ``refjs serve`` would give its broker, with the sizes of the run."""
+        options, small = build_broker_options(configured), self._setup.small_sizes
+        options.turn, options.sizes = build_turn_limits(small), build_sizes(small)
         if self.trace_settings is not None:
             options.security, options.bounds = self.trace_settings.security, self.trace_settings.bounds
         return options

@@ -19,6 +19,7 @@ from enum import StrEnum, unique
 from functools import partial
 from typing import Final, final
 
+from refjs.core.cluster.options import ClusterOptions
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.support.durations import Duration, nanoseconds
@@ -99,6 +100,11 @@ class Profile:
         every_ns = nanoseconds(every_ns)
         rules = replace(self.rules, ack_before_sync=every_ns > 0)
         return replace(self, rules=rules, disk_behaviour=DiskBehaviour(sync_every_ns=every_ns))
+
+    def adjust_options(self, options: ClusterOptions) -> None:
+        """Make a server follow this profile. The Raft groups of nats-server do not notice a closed route."""
+        options.rules, options.cautious = self.rules, self.cautious
+        options.fails_over_at_once = self.name == Release.SAFE
 
     def configured(self, sync_interval: Nanos | None) -> Profile:
         """Return the behaviour of this release with the setting ``sync_interval``, or with its default if that is None.

@@ -98,6 +98,7 @@ class Seen:
         "durable",
         "group",
         "hard_state",
+        "is_forgotten",
         "leading",
         "name",
         "noted",
@@ -124,6 +125,7 @@ class Seen:
         self.noted = 0
         self.unchecked = 0  # the number of steps since the whole log was last checked
         self.leading = 0
+        self.is_forgotten = False  # the log that the server opens next is unrelated to what was committed
         self.durable = 0
         self.syncing: dict[int, int] = {}  # the last log index that each running fsync covers
         self.hard_state = self.saved = _NO_HARD_STATE  # the latest hard state, and the hard state on disk
@@ -272,6 +274,13 @@ class RaftObserver:
         self._of_server[seen.server].remove(seen)
         self._history.mark(Mark.LEFT, seen.server, group=seen.name)
 
+    def forget_log(self, seen: Seen) -> None:
+        """Start afresh with a group whose only member has lost its log, which was in memory."""
+        seen.group = self._groups[seen.name] = _Group()
+        seen.group.seen[seen.server] = seen
+        seen.chain, seen.durable, seen.committed, seen.noted, seen.syncing = _Chain(), 0, 0, 0, {}
+        seen.is_forgotten = True
+
     def record_sent_vote_or_ack(self, name: str, message: Message) -> None:
         """Record each vote and log acknowledgement that a server sends.
 
@@ -348,6 +357,9 @@ class RaftObserver:
         self.turned += 1
         seen.raft, seen.commit, seen.applied, seen.leading, seen.syncing = raft, 0, 0, 0, {}
         seen.base = 0 if raft.state.snapshot is None else raft.state.snapshot.index
+        if seen.is_forgotten:
+            seen.is_forgotten = False
+            seen.group.committed.pad_with_unknown_entries(seen.base, raft.state.memory_log.base_term)
         agreed = self._last_unchanged_index(seen, raft)
         if agreed < seen.durable:
             seen.due = seen.group.reached.copy()

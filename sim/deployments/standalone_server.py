@@ -40,7 +40,6 @@ from sim.deployments.configuration import Configuration
 from sim.deployments.deployment import Port, Served
 from sim.deployments.long_work import list_long_work_cues
 from sim.deployments.profiles import SAFE, ServerProfiles
-from sim.deployments.small_sizes import build_sizes, build_turn_limits
 from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError
@@ -50,7 +49,7 @@ from sim.world.network import MILLION, Network
 from sim.world.releases import Release
 from sim.world.server import Machine, Server
 from sim.world.settings import Settings, TraceSettings
-from sim.world.setup import Setup, SizeGroup
+from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
 _FIRST_AUDIT: Final = 16
@@ -64,7 +63,7 @@ The disk is checked again each time the number of steps doubles.
 class _Machine(Machine[Event]):
     """Runs a standalone broker on a simulated server."""
 
-    def __init__(self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool) -> None:
+    def __init__(self, server: Server[Event], rng: Rng, auditor: Auditor, setup: Setup, *, sync_always: bool) -> None:
         self._auditor = auditor
         self.judge = ReferenceJudge(auditor, server.disk)
         self._lagged = 0
@@ -75,11 +74,8 @@ class _Machine(Machine[Event]):
         self._last_promises: dict[str, Promises] = {}
         """For each stream, the state that had been confirmed to clients when the stream was last inspected."""
         self._sync_always = sync_always
-        self.sync_interval: Nanos = 0
-        """The interval of the server's periodic fsync, or 0 for the default."""
-        self.small_sizes: tuple[SizeGroup, ...] = ()
         self.port = Port(server)
-        self.configuration = Configuration()
+        self.configuration = Configuration(setup)
         self._store = Store(server.name, server.disk, self.configuration.keys)
         self._replies = DurableReplies(auditor, self._store)
         self.broker: Broker | None = None
@@ -90,11 +86,8 @@ class _Machine(Machine[Event]):
         self.port.without_power = False
         self._steps, self._last_promises = 0, {}
         self._replies = DurableReplies(self._auditor, self._store)
-        options = self.configuration.broker_options(self._server.name)
-        options.sync_always = self._sync_always and not self._server.disk.is_lax
-        options.turn, options.sizes = build_turn_limits(self.small_sizes), build_sizes(self.small_sizes)
-        if self.sync_interval and not self.configuration.server.sync_interval_ms:
-            options.sync_interval = self.sync_interval
+        self.configuration.defers_fsync = not self._sync_always or self._server.disk.is_lax
+        options = self.configuration.build_broker_options(self.configuration.build_server_options(self._server.name))
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
         self.judge.watch(self.broker)
 
@@ -212,9 +205,7 @@ class StandaloneServer(Served):
         self._profiles = ServerProfiles(setup, SAFE)
         if setup.sync_interval:
             sync_always = setup.sync_interval_ns == 0
-        self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always)
-        self._machine.sync_interval = setup.sync_interval_ns or 0
-        self._machine.small_sizes = setup.small_sizes
+        self._machine = _Machine(self._server, rng, self._auditor, setup, sync_always=sync_always)
         self._server.install(self._machine)
         self._server.disk.adopt(self._profiles[name].disk_behaviour)
 

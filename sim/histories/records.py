@@ -166,6 +166,8 @@ class Mark(StrEnum):
     CUT = "cut"
     HEALED = "healed"
     WIPED = "wiped"
+    EMPTIED = "emptied"
+    """The server has stopped with the only copy of the memory stream in ``group``, which restarts empty."""
     JOINED = "joined"
     """A new server with an empty disk was added to the cluster."""
     GONE = "gone"

@@ -73,6 +73,7 @@ _EVENTS: Final = {
     Mark.POWER_FAILED: "loses power",
     Mark.CUT: "is partitioned",
     Mark.WIPED: "loses its disk",
+    Mark.EMPTIED: "loses the messages of a memory stream",
 }
 _REAL_EVENTS: Final = {
     Mark.STARTED: "is started",

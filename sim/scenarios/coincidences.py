@@ -27,8 +27,9 @@ from sim.faults import (
 )
 from sim.plans.actions import AddStream, Administration, Scale, Send, Vary
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import ELECTION_MS, pick_one, random_log_uniform
+from sim.scenarios.field_generator import ELECTION_MS, random_log_uniform
 from sim.scenarios.plan_generator import BEGIN_MS, SNAPSHOTS, is_feasible_and_survivable, with_random_action
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 _READY_MS: Final = BEGIN_MS + 400

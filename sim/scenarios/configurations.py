@@ -21,7 +21,7 @@ from sim.plans.actions import Action, AddConsumer, AddStream, DeleteMessages, Id
 from sim.plans.plan import Plan
 from sim.scenarios import options
 from sim.scenarios.coincidences import with_isolated_leader, with_leader_lost_before_commit, with_timed_fault_pattern
-from sim.scenarios.field_generator import pick_one, random_log_uniform, shuffled
+from sim.scenarios.field_generator import random_log_uniform, shuffled
 from sim.scenarios.options import Config, consumer_config_if_accepted, merge_random_options, stream_config_if_accepted
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -32,6 +32,7 @@ from sim.scenarios.plan_generator import (
     with_event_triggered_fault,
     with_random_fault,
 )
+from sim.world.choices import pick_one
 from sim.world.setup import Setup, server_name
 
 _TAGGED: Final = 8

@@ -39,7 +39,7 @@ def deliveries() -> Scenario:
     return Scenario(
         "deliveries",
         question,
-        partial(JetStreamCluster, quicker=_QUICKER, as_served=True),
+        partial(JetStreamCluster, quicker=_QUICKER),
         _generate_plan,
         setup=Setup(routes_end=True),
         properties=properties_except(SHORT_RUN),

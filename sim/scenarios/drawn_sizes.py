@@ -13,7 +13,7 @@ from refjs.support.core_build import COMPILED
 from sim.checkers.online.stepped_removals import judge_stepped_removals
 from sim.plans.actions import Publish, Vary
 from sim.plans.plan import Plan, with_small_sizes
-from sim.scenarios.field_generator import pick_one
+from sim.world.choices import pick_one
 from sim.world.setup import ALL_SIZES, Setup, SizeGroup
 
 _PADDINGS: Final = (0, 0, 100, 700)

@@ -16,6 +16,7 @@ import msgspec
 from refjs.core.types.rng import Rng
 from sim.deployments.long_work import LONG_WORK_CUES
 from sim.faults import LEADER, Cue, Fate, Fault, HandOver
+from sim.world.choices import pick_one
 
 ELECTION_MS: Final = 600, 2_000
 """The approximate time range that a cluster with shortened timeouts needs to replace a lost leader."""
@@ -43,11 +44,6 @@ class Scope:
 
 
 FieldGenerator: TypeAlias = Callable[[Rng, Scope], object]
-
-
-def pick_one(rng: Rng, choices: Sequence[T]) -> T:
-    """Return a random element of ``choices``."""
-    return choices[rng.below(len(choices))]
 
 
 def random_subset(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -36,7 +35,6 @@ from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
 from sim.scenarios.field_generator import (
     generate_fault_or_action,
     generate_vector_patterns,
-    pick_one,
     random_log_uniform,
     random_subset,
 )
@@ -55,6 +53,7 @@ from sim.scenarios.plan_generator import (
 )
 from sim.scenarios.run_checks import FOLLOWS
 from sim.scenarios.scenario import DRAIN_NS, Scenario
+from sim.world.choices import pick_one
 from sim.world.network import Network
 from sim.world.setup import Setup, Weather, server_name
 from sim.world.world import World
@@ -91,7 +90,7 @@ def fuzz() -> Scenario:
     return Scenario(
         "fuzz",
         "The cluster, workload and faults are random, with small limits and timeouts. Do all properties hold?",
-        partial(_deploy_cluster_or_standalone, as_served=True),
+        _deploy_cluster_or_standalone,
         generate_complete_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
@@ -105,7 +104,7 @@ def varied_configs_scenario() -> Scenario:
     return Scenario(
         "configurations",
         "Streams, consumers and copies have random options, and faults hit rare moments. Do all properties hold?",
-        partial(_deploy_cluster_or_standalone, as_served=True),
+        _deploy_cluster_or_standalone,
         configurations.generate_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
@@ -119,7 +118,7 @@ def long_outages_scenario() -> Scenario:
     return Scenario(
         "outages",
         "A minority of the servers fails for a long time. Does the connected majority serve within the time limit?",
-        partial(JetStreamCluster, as_served=True),
+        JetStreamCluster,
         outages.generate_outage_plan,
         clients=(),
     )
@@ -142,7 +141,7 @@ def conformance_trace_scenario() -> Scenario:
     return Scenario(
         "traces",
         "Clusters and restarted servers run conformance traces. Do they respond like one fault-free server?",
-        partial(_deploy_cluster_or_standalone, as_served=True),
+        _deploy_cluster_or_standalone,
         _generate_trace_plan,
         clients=(),
         within=judge_removals_of_small_sizes,
@@ -155,7 +154,7 @@ def corruption() -> Scenario:
     return Scenario(
         "corruption",
         "Files are corrupted on one, several or all servers. Do the servers keep running without serving corrupt data?",
-        partial(_deploy_cluster_or_standalone, as_served=True),
+        _deploy_cluster_or_standalone,
         _generate_disk_damage_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
@@ -170,7 +169,7 @@ def concurrent_admin() -> Scenario:
     return Scenario(
         "concurrent_admin",
         "Several clients create, scale, move and delete streams at once. Do the remaining streams work?",
-        partial(_deploy_cluster_or_standalone, as_served=True),
+        _deploy_cluster_or_standalone,
         _generate_admin_plan,
         clients=(),
     )
@@ -214,11 +213,17 @@ def single_vector_plan(vector: str, servers: int) -> Plan:
 
 
 def _generate_admin_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Generate a plan with random server tags, request rate, account limits and faults."""
+    """Generate a plan with random server tags, zones, request rate, account limits and faults."""
     del servers
-    count, every_ms = pick_one(rng, (1, 3, 3, 4, 4, 5)), pick_one(rng, (3, 20, 100))
-    tags = {server_name(number): random_subset(rng, TAGS) for number in range(1, count + 1)}
+    count, every_ms = pick_one(rng, (1, 3, 3, 4, 4, 4, 5, 6)), pick_one(rng, (3, 20, 100))
+    # Each zone has two servers, so that every replica has a server to move to.
+    zones = count // 2 if count % 2 == 0 and rng.below(4) else 0
+    tags = {
+        server_name(number): (*random_subset(rng, TAGS), *([f"zone:{number % zones}"] if zones else []))
+        for number in range(1, count + 1)
+    }
     setup = Setup(count, quicker=8, snapshot_entries=pick_one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0, tags=tags)
+    setup = replace(setup, unique_tag="zone:" if zones else "", without_jetstream=rng.below(2) if count > 1 else 0)
     heal_ms = BEGIN_MS + _ROUNDS * max(every_ms, 20)
     try_ms = heal_ms + _STABLE_MS
     asking = Meddle(BEGIN_MS, "x1", _ROUNDS, try_ms, every_ms, rng.below(1 << 32))
@@ -292,15 +297,12 @@ def _deploy_cluster_or_standalone(
     history: History,
     setup: Setup,
     actions: tuple[Action, ...],
-    *,
-    as_served: bool = False,
 ) -> JetStreamCluster | StandaloneServer:
     """Build a standalone server if the setup has one server and no memory streams, and a cluster otherwise.
 
-    A plan with memory streams needs a cluster, because a standalone server loses memory streams on restart. With
-    ``as_served``, the servers of a cluster exchange encoded messages, as ``refjs serve`` does.
+    A plan with memory streams needs a cluster, because a standalone server forgets them in a restart.
     """
     in_memory = any(isinstance(each, AddStream | Vary) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:
         return StandaloneServer(world, network, history, setup, actions)
-    return JetStreamCluster(world, network, history, setup, actions, as_served=as_served)
+    return JetStreamCluster(world, network, history, setup, actions)

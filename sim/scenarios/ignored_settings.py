@@ -36,15 +36,14 @@ class _Unsupported(NamedTuple):
     faults: tuple[type[Fault], ...] = ()
 
 
-_RAFT: Final = ("routes_end", "quicker", "snapshot_entries", "snapshot_part", "tags", "exact_clocks")
+_CLUSTER: Final = ("routes_end", "tags", "unique_tag", "without_jetstream", "exact_clocks")
+_RAFT: Final = (*_CLUSTER, "quicker", "snapshot_entries", "snapshot_part")
 _SERVER: Final = ("max_storage", "max_memory", "tags", "sync_interval_ms")
 _JETSTREAM: Final = (Quota, Rekey, Reshape, StepDown, Upgrade)
 _UNSUPPORTED: Final[dict[type, _Unsupported]] = {
     JetStreamCluster: _Unsupported("in a cluster", ()),
     StandaloneServer: _Unsupported("on a standalone server", _RAFT, ("tags",), (Reshape, StepDown)),
-    RaftGroup: _Unsupported(
-        "in a bare Raft group", ("routes_end", "tags", "exact_clocks", "small_sizes"), _SERVER[:-1], (Quota, Rekey)
-    ),
+    RaftGroup: _Unsupported("in a bare Raft group", (*_CLUSTER, "small_sizes"), _SERVER[:-1], (Quota, Rekey)),
     LeafDeployment: _Unsupported(
         "without JetStream", (*_RAFT, "profile", "sync_interval", "small_sizes"), _SERVER, _JETSTREAM
     ),

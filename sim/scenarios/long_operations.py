@@ -29,9 +29,10 @@ from sim.scenarios.configurations import Request
 from sim.scenarios.deliveries import ACK_POLICIES
 from sim.scenarios.drawn_sizes import with_drawn_sizes_and_payloads
 from sim.scenarios.exemptions import SHORT_RUN, STANDALONE, properties_except
-from sim.scenarios.field_generator import pick_one, random_log_uniform, shuffled
+from sim.scenarios.field_generator import random_log_uniform, shuffled
 from sim.scenarios.options import Config
 from sim.scenarios.scenario import Scenario
+from sim.world.choices import pick_one
 from sim.world.setup import ALL_SIZES, Setup, SizeGroup
 
 _ELECTED_MS: Final = 1_200
@@ -52,7 +53,7 @@ def long_operations() -> Scenario:
     return Scenario(
         "long_operations",
         question,
-        partial(JetStreamCluster, quicker=_QUICKER, as_served=True),
+        partial(JetStreamCluster, quicker=_QUICKER),
         _generate_plan,
         properties=properties_except(SHORT_RUN),
         within=_judge_operations,

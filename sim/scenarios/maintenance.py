@@ -42,9 +42,10 @@ from sim.plans.actions import (
     Work,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import Scope, generate_fault_or_action, pick_one, random_log_uniform, shuffled
+from sim.scenarios.field_generator import Scope, generate_fault_or_action, random_log_uniform, shuffled
 from sim.scenarios.scenario import Scenario
 from sim.scenarios.survivable_faults import assess_survivability
+from sim.world.choices import pick_one
 from sim.world.setup import Setup, server_name
 
 _HEAL_MS: Final = 45_000

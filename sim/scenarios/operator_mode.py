@@ -16,12 +16,12 @@ from sim.world.setup import Setup
 
 _FIRST_MS: Final = 12_000
 _HEAL_MS: Final = 40_000
-_END_MS: Final = 70_000
+_END_MS: Final = 75_000
 
 
 def operator_mode() -> Scenario:
     """Return the scenario that runs the usual workload in operator mode, with a full resolver on each server."""
-    question = "Accounts are closed and deleted while servers are down or isolated. Does every server catch up?"
+    question = "Accounts and their limits change while servers are down or isolated. Does every server enforce them?"
     deploy = partial(JetStreamCluster, changes_accounts_until=_HEAL_MS * MILLISECOND)
     return Scenario("operator_mode", question, deploy, _generate_plan, checkers=(check_logins_match_accounts,))
 
@@ -38,4 +38,6 @@ def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         )
         faults.append(kinds[rng.below(len(kinds))])
         at += rng.between(3_000, 10_000)
-    return Plan(_HEAL_MS, _END_MS, tuple(faults), setup=Setup(routes_end=rng.below(2) == 0))
+    return Plan(
+        _HEAL_MS, _END_MS, tuple(faults), setup=Setup(routes_end=rng.below(2) == 0, without_jetstream=rng.below(2))
+    )

@@ -24,7 +24,8 @@ from refjs.core.types.config import ConsumerConfig, StreamConfig
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND
-from sim.scenarios.field_generator import pick_one, shuffled
+from sim.scenarios.field_generator import shuffled
+from sim.world.choices import pick_one
 
 Config: TypeAlias = dict[str, object]
 Headers: TypeAlias = dict[str, str]

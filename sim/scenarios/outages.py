@@ -12,8 +12,9 @@ from sim.checkers.availability import STEP_DOWN_NS
 from sim.faults import LEADER, Bridge, Clog, Fault, HandOver, Kill, Partition, Pause, PowerFailure
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import pick_one, random_log_uniform, shuffled
+from sim.scenarios.field_generator import random_log_uniform, shuffled
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 _ELECTIONS_MS: Final = 6_500

@@ -67,7 +67,6 @@ from sim.scenarios.field_generator import (
     Scope,
     generate_fault_or_action,
     generate_vector_patterns,
-    pick_one,
     random_log_uniform,
     repeat_recent_fault,
     shuffled,
@@ -75,6 +74,7 @@ from sim.scenarios.field_generator import (
 )
 from sim.scenarios.maintenance import can_run_operator_actions, with_catch_up_time, with_operator_actions
 from sim.scenarios.survivable_faults import assess_survivability, destroys_synced_data
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 BEGIN_MS: Final = 1_200

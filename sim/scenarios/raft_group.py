@@ -45,13 +45,13 @@ from sim.scenarios.exemptions import SHORT_RUN, properties_except
 from sim.scenarios.field_generator import (
     Scope,
     generate_fault_or_action,
-    pick_one,
     random_log_uniform,
     repeat_recent_fault,
     time_soon_after_fault,
 )
 from sim.scenarios.plan_generator import is_feasible_and_survivable, with_event_triggered_fault, with_flapping_partition
 from sim.scenarios.scenario import Scenario
+from sim.world.choices import pick_one
 from sim.world.network import Network
 from sim.world.setup import Setup
 from sim.world.world import World

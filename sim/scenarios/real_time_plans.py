@@ -23,10 +23,11 @@ from sim.clients.workload import stream_config_of
 from sim.plans import actions as a
 from sim.plans.plan import Plan
 from sim.scenarios.coincidences import with_timed_fault_pattern
-from sim.scenarios.field_generator import generate_fault_or_action, pick_one
+from sim.scenarios.field_generator import generate_fault_or_action
 from sim.scenarios.options import Config, consumer_config_if_accepted, stream_config_if_accepted
 from sim.scenarios.plan_generator import BEGIN_MS, generate_complete_plan, plan_names_and_time_range
 from sim.scenarios.survivable_faults import assess_survivability
+from sim.world.choices import pick_one
 from sim.world.releases import Release
 from sim.world.setup import Setup
 

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from refjs.core.types.units import MILLISECOND
 from sim.checkers.availability import L6
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
+from sim.checkers.emptied_streams import describe_emptied_streams, drop_emptied_streams, list_emptied_streams
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.leadership import L1
 from sim.checkers.stale_reads import P15
@@ -74,9 +75,16 @@ A user-defined checker returns either a ``Verdict`` or a list of violations, whi
 
 
 def check_run(
-    history: History, properties: Iterable[str] = PROPERTY_IDS, checkers: Iterable[CustomChecker] = ()
+    history: History,
+    properties: Iterable[str] = PROPERTY_IDS,
+    checkers: Iterable[CustomChecker] = (),
+    *,
+    expects_emptied_streams: bool = False,
 ) -> CheckResult:
-    """Check a history and report failures of the run itself. An aborted run reports only why it aborted."""
+    """Check a history and report failures of the run itself. An aborted run reports only why it aborted.
+
+    A memory stream that has restarted empty is an allowed loss, unless the scenario ``expects_emptied_streams``.
+    """
     failed = tuple(_build_verdict_from_failure(failure) for failure in history.of(Failed))
     if failed and next(history.of(Ended), None) is None:
         return CheckResult(failed)
@@ -95,8 +103,19 @@ def check_run(
     if "L1" in names and _has_settled_early(history):
         unchecked.append("L1")
         own.append(verdict_from_findings("L1", L1, [], examined=0, note=_SETTLED))
-    checked = _check_with_allowed_losses(history, [name for name in names if name not in unchecked])
-    return CheckResult((*checked.verdicts, *own, *failed))
+    judged = drop_emptied_streams(history)
+    checked = _check_with_allowed_losses(judged, [name for name in names if name not in unchecked]).verdicts
+    if judged is not history and not expects_emptied_streams:
+        checked = tuple(_add_emptied_streams(history, verdict) for verdict in checked)
+    return CheckResult((*checked, *own, *failed))
+
+
+def _add_emptied_streams(history: History, verdict: Verdict) -> Verdict:
+    """Add the messages that memory streams have lost to a passed verdict on P3."""
+    if verdict.property_id != "P3" or not verdict.ok:
+        return verdict
+    (lost,) = check_history(history, properties=["P3"]).verdicts
+    return _mark_loss_allowed(lost, describe_emptied_streams(list_emptied_streams(history)))
 
 
 def _list_application_findings(ran: AppRan, outcome: str) -> list[Finding]:

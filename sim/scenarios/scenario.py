@@ -190,7 +190,9 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
         history.add(crash if scenario.guest is None else msgspec.structs.replace(crash, what="simulator"))
     history = history.detached()
     spent = process_time() - started
-    result = check_run(history, promised(scenario, plan), scenario.checkers)
+    result = check_run(
+        history, promised(scenario, plan), scenario.checkers, expects_emptied_streams=not scenario.clients
+    )
     return Run(scenario.name, seed, plan, history, result, world.now, spent)
 
 
@@ -245,7 +247,8 @@ def collect_garbage() -> None:
 def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tuple[Network, Cluster]:
     """Build the network and the servers of a plan without starting them."""
     setup, actions = plan.setup or Setup(), plan.clients or ()
-    topology = build(setup.shape, plan.server_names, (ADMINISTRATOR, *client_names(actions)), setup.latency_ns)
+    others = (ADMINISTRATOR, *client_names(actions), *setup.names_without_jetstream)
+    topology = build(setup.shape, plan.server_names, others, setup.latency_ns)
     network = Network(world, topology, setup.weather)
     return network, scenario.deploy(world, network, history, setup, actions)
 
@@ -272,5 +275,7 @@ def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan
     if undone:
         history.add(Failed(world.now, "clients", tuple(undone)))
     history.add(Ended(world.now, world.actions, cluster.unseed()))
+    recorded = len(history.records)
     for host in cluster.hosts:
         host.kill()  # Killing a server frees most of its memory.
+    del history.records[recorded:]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,9 +11,9 @@ from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import HandOver
 from sim.plans.actions import AddStream, Burst, Survey
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import pick_one
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS, with_random_fault
 from sim.scenarios.scenario import Scenario
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 _HEAL_MS: Final = BEGIN_MS + 3_000
@@ -27,7 +26,7 @@ _LEAD_MS: Final = 10
 def surveys() -> Scenario:
     """Return the scenario that checks the order of publishes, stream lists, core deliveries and counters."""
     question = "Leaders hand over during bursts. Are publishes in order, and are lists, deliveries and counters right?"
-    return Scenario("surveys", question, partial(JetStreamCluster, as_served=True), _generate_plan, clients=())
+    return Scenario("surveys", question, JetStreamCluster, _generate_plan, clients=())
 
 
 def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:

@@ -22,9 +22,9 @@ from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Contend, KeyValue, Publish, Pull, Work
 from sim.plans.plan import Plan
 from sim.scenarios.drawn_sizes import with_drawn_sizes_and_payloads
-from sim.scenarios.field_generator import pick_one
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS, with_changing_leaders, with_random_fault
 from sim.scenarios.scenario import Scenario
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 _SPEEDUP: Final = 8
@@ -64,7 +64,7 @@ def workloads(scenarios: Iterable[Scenario]) -> Scenario:
     return Scenario(
         "workloads",
         "The workload of another scenario meets random faults and large batches. Do all properties hold?",
-        partial(JetStreamCluster, as_served=True),
+        JetStreamCluster,
         partial(_generate_plan, choices),
         clients=(),
         draw_sizes=with_drawn_sizes_and_payloads,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final, assert_never, final
 
 from refjs.core.cluster.groups.replica_work import IN_PARTS, Topic
-from refjs.core.cluster.routes.events import PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.routes.events import PeersReceived, SyncsDone
 from refjs.core.cluster.routes.messages import (
     AccountNote,
     GroupAbandoned,
@@ -63,9 +63,8 @@ def describe_event(event: object) -> str:
         case Received():
             sent = [_describe_operation(each) for each in event.operations[:_ENTRIES_SHOWN]]
             return f"{', '.join(sent)} from a client"
-        case PeerReceived() | PeersReceived():
-            messages = [event.message] if isinstance(event, PeerReceived) else event.messages
-            frames = [label_peer_message(each) for each in messages[:_ENTRIES_SHOWN]]
+        case PeersReceived():
+            frames = [label_peer_message(each) for each in event.messages[:_ENTRIES_SHOWN]]
             return "; ".join(f"a peer's message ({frame.kind}, {frame.text})" for frame in frames)
         case DeadlineReached():
             return "a timer"

@@ -234,12 +234,17 @@ class Pipe:
     def send(self, deliver: Deliver, size: int = 0) -> None:
         """Send a segment of ``size`` bytes, and call ``deliver`` once it and all earlier segments have arrived."""
         self._network.carried += 1
-        if self._waiting or self._link.cuts or self._link.clogs:
+        if self._waiting or self.is_blocked:
             if not self._waiting:
                 self._link.held.append(self._resume_held_deliveries)
             self._waiting.append((deliver, size))
             return
         self._schedule_delivery(deliver, size)
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether a partition or a clog holds back what is sent."""
+        return bool(self._link.cuts or self._link.clogs)
 
     def break_off(self) -> None:
         """Discard the TCP segments that are waiting for a blocked link.
@@ -255,7 +260,7 @@ class Pipe:
         self._world.after(self._last_arrival - now, deliver)
 
     def _resume_held_deliveries(self) -> None:
-        if self._link.cuts or self._link.clogs:
+        if self.is_blocked:
             self._link.held.append(self._resume_held_deliveries)
             return
         waiting, self._waiting = self._waiting, []

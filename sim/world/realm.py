@@ -16,7 +16,10 @@ from refjs.core.account.external_services import LOOKUP_TIMEOUT
 from refjs.core.types.units import MINUTE, SECOND, Nanos
 from sim.world.world import EPOCH_NS
 
-_UNLIMITED: Final = dict.fromkeys(("subs", "data", "payload", "imports", "exports", "conn", "leaf"), -1)
+UNLIMITED: Final[dict[str, object]] = dict.fromkeys(
+    ("subs", "data", "payload", "imports", "exports", "conn", "leaf"), -1
+)
+_BEARER: Final[dict[str, object]] = {"subs": -1, "data": -1, "payload": -1, "bearer_token": True}
 _JETSTREAM: Final = dict.fromkeys(("mem_storage", "disk_storage", "streams", "consumer"), -1)
 
 
@@ -24,8 +27,8 @@ def _derive_public_key(role: Role, name: str) -> str:
     return encode_public_key(role, sha256(name.encode()).digest())
 
 
-def _issue_jwt(kind: str, subject: str, issuer: str, at: Nanos, body: dict[str, object]) -> str:
-    claims = {"iat": (EPOCH_NS + at) // SECOND, "iss": issuer, "sub": subject}
+def _issue_jwt(kind: str, subject: str, issuer: str, at: Nanos, body: dict[str, object], *, name: str = "") -> str:
+    claims = {"name": name, "iat": (EPOCH_NS + at) // SECOND, "iss": issuer, "sub": subject}
     payload = json.dumps({**claims, "nats": {**body, "type": kind, "version": 2}}).encode()
     return encode_jwt(payload, lambda message: sha512(decode_public_key(issuer)[1] + message).digest())
 
@@ -36,30 +39,54 @@ _APPLICATION: Final = "application"
 """The account of the workload's clients. They present no JWT, so the server uses its default sentinel."""
 
 
-def account_jwt(account: str, at: Nanos, *, connections: int = -1, revokes: bool = False) -> str:
+SCOPED_USER: Final = "ann"
+"""The name of each account's user whose permissions come from a signing key."""
+
+
+def account_key(account: str) -> str:
+    """Return the public key of an account."""
+    return _derive_public_key(Role.ACCOUNT, account)
+
+
+def account_jwt(
+    account: str, at: Nanos, *, connections: int = -1, revokes: bool = False, claims: dict[str, object] | None = None
+) -> str:
     """Return the JWT of an account, issued at the simulated time ``at``. With ``revokes``, all users are revoked."""
-    limits = {**_UNLIMITED, **_JETSTREAM, "conn": connections}
+    limits = {**UNLIMITED, **_JETSTREAM, "conn": connections, "wildcards": True}
     revocations = {"*": (EPOCH_NS + at) // SECOND} if revokes else {}
     return _issue_jwt(
         "account",
-        _derive_public_key(Role.ACCOUNT, account),
+        account_key(account),
         _OPERATOR,
         at,
-        {"limits": limits, "revocations": revocations},
+        {"limits": limits, "revocations": revocations, **(claims or {})},
     )
 
 
 def account_deletion_jwt(account: str, at: Nanos) -> str:
     """Return the operator's request to delete an account, issued at the simulated time ``at``."""
-    return _issue_jwt("generic", _OPERATOR, _OPERATOR, at, {"accounts": [_derive_public_key(Role.ACCOUNT, account)]})
+    return _issue_jwt("generic", _OPERATOR, _OPERATOR, at, {"accounts": [account_key(account)]})
 
 
 def user_jwt(account: str) -> str:
-    """Return the bearer token of the account's only user."""
-    body: dict[str, object] = {"subs": -1, "data": -1, "payload": -1, "bearer_token": True}
-    return _issue_jwt(
-        "user", _derive_public_key(Role.USER, account), _derive_public_key(Role.ACCOUNT, account), 0, body
-    )
+    """Return the bearer token of a user who may do anything."""
+    return _issue_jwt("user", _derive_public_key(Role.USER, account), account_key(account), 0, _BEARER)
+
+
+def build_user_scope(account: str, permissions: dict[str, object]) -> dict[str, object]:
+    """Return the entry of ``signing_keys`` that gives ``permissions`` to the user of ``scoped_user_jwt``."""
+    return {"kind": "user_scope", "key": account_key(f"{account} signer"), "template": _BEARER | permissions}
+
+
+def scoped_user_jwt(account: str) -> str:
+    """Return the bearer token of the user that the account's signing key has issued."""
+    user, signer = _derive_public_key(Role.USER, SCOPED_USER), account_key(f"{account} signer")
+    return _issue_jwt("user", user, signer, 0, {"issuer_account": account_key(account)}, name=SCOPED_USER)
+
+
+def activation_jwt(exporter: str, importer: str, kind: str, subject: str) -> str:
+    """Return the token that lets ``importer`` import a private stream or service."""
+    return _issue_jwt("activation", account_key(importer), account_key(exporter), 0, {"kind": kind, "subject": subject})
 
 
 def operator_security_config() -> SecurityConfig:

@@ -56,8 +56,7 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     routes_end: bool = False
     """Whether peers detect a terminated server immediately because its routes close, as they do in refjs.
 
-    If this setting is false, peers detect a terminated server only after a heartbeat timeout, as the Raft groups of
-    nats-server do.
+    If this setting is false, the machine disappears with the process, so its peers notice only its silence.
     """
 
     step_us: Millis = 0
@@ -86,6 +85,10 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The silence after which a consumer or a watcher of a user's application has stalled, or 0 for a minute."""
     small_sizes: tuple[SizeGroup, ...] = ()
     """The groups of sizes that are small on every server, for the whole run. The others have their defaults."""
+    unique_tag: str = ""
+    """The tag prefix, such as ``zone:``, in which the servers of a stream's replicas must differ."""
+    without_jetstream: Annotated[int, msgspec.Meta(ge=0, le=10)] = 0
+    """The number of additional servers without JetStream. Clients connect to them too, and faults leave them alone."""
 
     @property
     def sync_interval_ns(self) -> Nanos | None:
@@ -98,6 +101,11 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def server_names(self) -> tuple[str, ...]:
         """The names of all servers: ``n1``, ``n2`` and so on."""
         return tuple(server_name(number) for number in range(1, self.servers + 1))
+
+    @property
+    def names_without_jetstream(self) -> tuple[str, ...]:
+        """The names of the servers without JetStream: ``core1``, ``core2`` and so on."""
+        return tuple(f"core{number}" for number in range(1, self.without_jetstream + 1))
 
 
 def server_name(number: int) -> str:

@@ -14,12 +14,12 @@ from refjs.core.types.rng import Rng
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import pick_one
 from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from sim.traces.clusters import adapt_trace_to_cluster, comparable_step_indexes
 from sim.traces.steps import select_steps, trace_as_dict
+from sim.world.choices import pick_one
 from tests.search.judge import Judge, Verdict
 
 _DEPLOYMENTS: Final = {(1, 1): "standalone", (3, 1): "1 replica", (3, 3): "3 replicas", (5, 5): "5 replicas"}

@@ -94,6 +94,8 @@ CHANGES: Final[dict[str, object]] = {
     "snapshot_entries": 4,
     "snapshot_part": 20,
     "tags": {"n1": ("!jetstream",)},
+    "unique_tag": "zone:",
+    "without_jetstream": 1,
     "sync_interval": "always",
     "exact_clocks": True,
     "small_sizes": ALL_SIZES,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from refjs.core.cluster.routes.events import NodeEvent, PeerLost, PeerReceived, PeersReceived, SyncsDone
+from refjs.core.cluster.routes.events import NodeEvent, PeerLost, PeersReceived, SyncsDone
 from refjs.core.cluster.routes.messages import InterestRequest, PeerMessage
 from refjs.core.engine.events import ConnectionClosed, DiskSynced, Received
 from refjs.core.types.units import ConnId, ServerId
@@ -26,7 +26,7 @@ def test_queued_events_are_batched_by_kind_in_order() -> None:
     first, second, others = published(b"a"), published(b"b"), Received(OTHER, published(b"c"))
     waiting = deque[NodeEvent](
         [
-            PeerReceived(reported[0]),
+            PeersReceived(reported[:1]),
             Received(ONE, first),
             DiskSynced(1),
             others,
@@ -50,8 +50,8 @@ def test_queued_events_are_batched_by_kind_in_order() -> None:
 def test_batching_stops_at_a_closed_connection() -> None:
     """Events after a disconnect may come from a new incarnation of that server or client."""
     for end in (PeerLost(PEER), ConnectionClosed(ONE)):
-        late = PeerReceived(InterestRequest(PEER))
-        waiting = deque[NodeEvent]([PeerReceived(InterestRequest(PEER)), end, late])
+        late = PeersReceived([InterestRequest(PEER)])
+        waiting = deque[NodeEvent]([PeersReceived([InterestRequest(PEER)]), end, late])
         pop_merged_event(waiting)
 
         assert list(waiting) == [end, late]

@@ -166,7 +166,6 @@ class ClusterNet(VirtualCluster):
         joins: bool = False,
         turn: TurnLimits | None = None,
         sizes: Sizes = DEFAULT_SIZES,
-        stores_all_memory_streams: bool = False,
         outside: Callable[[str], ExternalServices] | None = None,
     ) -> None:
         """Start ``size`` servers, with their election timeouts and heartbeat interval divided by ``haste``.
@@ -180,7 +179,6 @@ class ClusterNet(VirtualCluster):
         self._turn = turn or TurnLimits()
         self._sizes = sizes
         self._haste = haste
-        self.stores_all_memory_streams = stores_all_memory_streams
         """Whether the next server to start writes a memory stream with one replica to its disk, as 0.4.0 did."""
         self.keys = keys or NoKeys()
         """The keys with which the next server to start encrypts its files."""
@@ -233,7 +231,6 @@ class ClusterNet(VirtualCluster):
             heartbeat=SECOND // self._haste,
             compact_entries=self._compact_entries,
             retain_entries=self._retain_entries,
-            stores_all_memory_streams=self.stores_all_memory_streams,
         )
         disk = self.failing.get(name, self.disks[name])
         crypto, outside = (None, None) if self._outside is None else (LibraryCrypto(), self._outside(name))

@@ -48,8 +48,6 @@ class ClusterOptions:
     """
     routes_time_out: bool = False
     """Whether the embedding application reports ``PeerLost`` for a server that stays silent."""
-    stores_all_memory_streams: bool = False
-    """Whether a memory stream with one replica is on the disk too. The simulator's checkers allow it no loss."""
     pauses_for_handover: bool = True
     """Whether a step-down delays requests. Only ``cluster.weakening`` changes this setting and the next two."""
     fails_over_at_once: bool = True

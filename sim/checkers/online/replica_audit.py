@@ -7,7 +7,7 @@ if they find a difference.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 from zlib import crc32
 
@@ -35,6 +35,7 @@ from sim.checkers.online.committed_acks import CommittedAcks
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
 from sim.world.disk import SimDisk
+from sim.world.world import NEVER
 
 Facts: TypeAlias = Mapping[str, object]
 """The fields of a replica's state, by name. All values are immutable and comparable."""
@@ -107,6 +108,23 @@ class Auditor:
             replica = _rebuild_from_log(bodies, found, live, state.applied)
             whole = _extract_fields_and_checksums(live), "its disk", _extract_fields_and_checksums(replica)
             self.record_differences(server, group, state.applied, *whole)
+
+    def check_restart_log(self, store: Store, group: str, live: Replica) -> None:
+        """Check that a memory stream with one replica would restart empty, with its durable consumers (CLU-REC-012)."""
+        copy = copy_to_memory_disk(store.disk.files(f"{group}/"))
+        position = open_raft_log_file(copy, group, store.keys).open_with_current_key()
+        found = DiskStore(copy, group, position, state_elsewhere=True).recover()
+        bodies = open_group_bodies(copy, group, *position, sizes=live.sizes)
+        restarted = _rebuild_from_log(bodies, found, live, NEVER)
+        kept = [each for each in live.consumers.values() if not (each.config.mem_storage or each.config.direct)]
+        here = {"messages": 0, "configuration": live.stream.config, **_list_consumer_configs(kept)}
+        there = {"messages": len(restarted.stream.store), "configuration": restarted.stream.config}
+        there |= _list_consumer_configs(restarted.consumers.values())
+        self.record_differences(store.server, group, live.stream.store.last_seq, here, "its disk", there)
+
+    def forget_group(self, group: str) -> None:
+        """Forget a group whose log starts again at an earlier index."""
+        self._first.pop(group, None)
 
     def check_standalone_recovery(self, store: Store, host: StreamHost) -> None:
         """Compare a standalone server's stream with the state that the server would recover from disk now."""
@@ -215,6 +233,10 @@ def _rebuild_from_log(body_store: GroupBodies, found: Recovered, live: Replica, 
         if entry.index <= upto and entry.kind is EntryKind.NORMAL:
             replica.apply(codec.decode(entry.data))
     return replica
+
+
+def _list_consumer_configs(consumers: Iterable[Consumer]) -> Facts:
+    return {f"consumer {each.name}": (each.config, each.created) for each in consumers}
 
 
 def _extract_fields_and_checksums(replica: Replica) -> Facts:

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Final, final
 
 from refjs.core.broker.leafnodes.loop_detection import ERROR_TEXT
-from refjs.core.cluster.routes.events import NodeEvent
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
@@ -16,6 +15,7 @@ from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from sim.checkers.verdict import Finding, format_violation
 from sim.deployments.leafnodes.deliveries import DeliveryChecker, Published, Subscriber
 from sim.deployments.leafnodes.servers import SiteServer
+from sim.deployments.routes import MemberEvent, RoutePort
 from sim.histories.history import History
 from sim.histories.records import CrossingsChecked, Quieted
 from sim.plans.actions import Action
@@ -95,9 +95,10 @@ class LeafDeployment:
         self._history = history
         self._rng = world.stream("clients")
         self._servers: dict[str, SiteServer] = {}
+        ports: dict[str, RoutePort] = {}
         for index, name in enumerate(setup.server_names):
             cluster = ("hub", "leaf", name)[min(index // CLUSTER_SIZE, 2)]
-            self._servers[name] = SiteServer(world, network, name, cluster)
+            self._servers[name] = SiteServer(world, network, name, cluster, ports)
         servers = list(self._servers.values())
         for server in servers:
             server.peers = [each for each in servers if each.cluster == server.cluster and each is not server]
@@ -178,7 +179,7 @@ class LeafDeployment:
     # -- faults (``sim.faults.targets.Deployment``) ---------------------------------------------------------------
 
     @property
-    def hosts(self) -> Sequence[Server[NodeEvent]]:
+    def hosts(self) -> Sequence[Server[MemberEvent]]:
         """All servers."""
         return [server.host for server in self._servers.values()]
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Final, final
 
+from refjs.conf.core_options import build_broker_options, build_cluster_options
+from refjs.conf.options import ClusterConfig, ServerOptions
 from refjs.core.cluster.node import Node
-from refjs.core.cluster.options import ClusterOptions
-from refjs.core.cluster.routes import codec
-from refjs.core.cluster.routes.events import NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.core.cluster.routes.events import NodeEvent
 from refjs.core.engine.events import (
     CloseConnection,
     ConnectionClosed,
@@ -22,15 +23,15 @@ from refjs.core.engine.events import (
     Send,
 )
 from refjs.core.engine.leaf_options import LeafOptions, LeafRemoteOptions
-from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.log_line import LogLine
-from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
+from refjs.core.types.units import SECOND, ConnId, Nanos
 from refjs.core.wire.leaf import InfoGiven, LeafParser
 from refjs.core.wire.leaf_info import parse_info
 from refjs.core.wire.parser import Parser
+from sim.deployments.routes import MemberEvent, RoutePort, Routes, RouteWork
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
-from sim.world.network import Network, Pipe
+from sim.world.network import Network
 from sim.world.server import Machine, ProcessState, Server
 from sim.world.tcp import TcpConnection
 from sim.world.world import NEVER, World
@@ -42,19 +43,19 @@ _GREETING_TIMEOUT: Final[Nanos] = SECOND
 
 
 @final
-class SiteServer(Machine[NodeEvent]):
+class SiteServer(Machine[MemberEvent]):
     """A server of the cluster ``cluster``, with one directly attached client.
 
     Set ``peers`` to the other servers of the cluster, and ``hubs`` to the servers that it may connect to as a leaf.
     """
 
-    def __init__(self, world: World, network: Network, name: str, cluster: str) -> None:
+    def __init__(self, world: World, network: Network, name: str, cluster: str, ports: dict[str, RoutePort]) -> None:
         self.name = name
         self.cluster = cluster
         self.peers: list[SiteServer] = []
         self.hubs: list[SiteServer] = []
         self.rng = world.stream(f"server {name}")
-        self.host: Server[NodeEvent] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, self.rng.split()))
+        self.host: Server[MemberEvent] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, self.rng.split()))
         self.host.install(self)
         self.node: Node | None = None
         self.hub_connections = 0
@@ -65,8 +66,7 @@ class SiteServer(Machine[NodeEvent]):
         self._world = world
         self._network = network
         self._has_power = True
-        self._routes: dict[str, tuple[Pipe, SiteServer, int]] = {}
-        """For each connected peer, the way to it and the generation of its process."""
+        self._route_port = ports[name] = RoutePort(self.host, network, ports)
         self._links: dict[ConnId, _LinkEnd] = {}
         self._inbound: dict[TcpConnection, _LinkEnd] = {}
         self._last_conn = _CLIENT
@@ -75,29 +75,28 @@ class SiteServer(Machine[NodeEvent]):
     # -- the process ----------------------------------------------------------------------------------------------
 
     def boot(self, now: Nanos) -> None:
-        me = ServerId(self.name)
-        options = BrokerOptions(
-            server_name=me, server_id=me, cluster_name=self.cluster, jetstream=False, leaf=_LEAF_OPTIONS
-        )
-        cluster = ClusterOptions(me, [me], joins=True)
+        configured = ServerOptions(name=self.name, cluster=ClusterConfig(self.cluster))
+        options = replace(build_broker_options(configured), leaf=_LEAF_OPTIONS)
+        cluster = build_cluster_options(configured, self.name)
         self.node = Node(options, cluster, disk=self.host.disk, now=now, seed=self.rng.next64())
+        routes = Routes(self._world, self._route_port, self.node, self._step_node, self.rng)
+        routes.open([peer.name for peer in self.peers])
         self._has_power, self._parser = True, Parser()
         self.host.receive(ConnectionOpened(_CLIENT, "10.0.0.1", 4222))
         self.on_start()
-        for peer in self.peers:
-            if peer.node is not None:
-                there, back = self._network.pipe(self.name, peer.name), self._network.pipe(peer.name, self.name)
-                mine, theirs = self.host.generation, peer.host.generation
-                there.send(partial(peer.open_route, self, back, theirs, mine))
-                back.send(partial(self.open_route, peer, there, mine, theirs))
         self._schedule_hub_dial(0)
 
-    def step(self, event: NodeEvent, now: Nanos) -> None:
+    def _step_node(self, event: NodeEvent) -> None:
+        self.step(event, self.host.now())
+
+    def step(self, event: MemberEvent, now: Nanos) -> None:
+        if isinstance(event, RouteWork):
+            event.action()
+            return
         assert self.node is not None
-        for effect in self.node.step(event, now):
-            if isinstance(effect, SendPeer):
-                self._send_on_route(effect)
-            elif isinstance(effect, Send) and effect.conn == _CLIENT:
+        assert self._route_port.routes is not None
+        for effect in self._route_port.routes.send_to_peers(self.node.step(event, now)):
+            if isinstance(effect, Send) and effect.conn == _CLIENT:
                 self.on_client_data(effect.data)
             elif isinstance(effect, Send) and effect.conn in self._links:
                 self._links[effect.conn].write(effect.data)
@@ -109,7 +108,7 @@ class SiteServer(Machine[NodeEvent]):
     def next_deadline(self) -> Nanos:
         return NEVER if self.node is None else self.node.next_deadline()
 
-    def deadline(self) -> NodeEvent:
+    def deadline(self) -> MemberEvent:
         return DeadlineReached()
 
     def stopped(self, *, power: bool) -> None:
@@ -118,44 +117,13 @@ class SiteServer(Machine[NodeEvent]):
                 end.drop_silently()
             else:
                 end.close()
-        for pipe, peer, generation in self._routes.values():
-            if not power:
-                pipe.send(partial(peer.on_route_closed, self.name, generation, self.host.generation - 1))
+        self._route_port.close(silently=power)
         self.node, self._has_power = None, not power
-        self._routes, self._links, self._inbound = {}, {}, {}
+        self._links, self._inbound = {}, {}
 
     def receive_client_data(self, data: bytes) -> None:
         """Pass protocol data from the attached client to the server."""
         self.host.receive(Received(_CLIENT, self._parser.feed(data)))
-
-    # -- routes ---------------------------------------------------------------------------------------------------
-
-    def open_route(self, peer: SiteServer, pipe: Pipe, mine: int, theirs: int) -> None:
-        """Complete the route handshake between this server's process ``mine`` and the peer's process ``theirs``."""
-        known = self._routes.get(peer.name)
-        if mine == self.host.generation and (known is None or known[2] < theirs):
-            self._routes[peer.name] = pipe, peer, theirs
-            self.host.receive(PeerFound(ServerId(peer.name)))
-
-    def on_route_closed(self, peer: str, mine: int, theirs: int) -> None:
-        """Notice that the peer's process ``theirs`` has closed its route."""
-        if self._has_route_for_generations(peer, mine, theirs):
-            del self._routes[peer]
-            self.host.receive(PeerLost(ServerId(peer)))
-
-    def receive_route_frame(self, peer: str, mine: int, theirs: int, frame: bytes) -> None:
-        """Receive a frame, unless its route has been closed or replaced."""
-        if self._has_route_for_generations(peer, mine, theirs):
-            self.host.receive(PeerReceived(codec.restore_sender(codec.decode(frame), peer)))
-
-    def _has_route_for_generations(self, peer: str, mine: int, theirs: int) -> bool:
-        return mine == self.host.generation and peer in self._routes and self._routes[peer][2] == theirs
-
-    def _send_on_route(self, effect: SendPeer) -> None:
-        if effect.peer in self._routes:
-            pipe, peer, generation = self._routes[effect.peer]
-            frame = codec.encode(effect.message)
-            pipe.send(partial(peer.receive_route_frame, self.name, generation, self.host.generation, frame))
 
     # -- inbound leaf node connections (``sim.world.tcp.Listener``) -----------------------------------------------
 

@@ -17,7 +17,7 @@ from refjs.core.types.rng import Rng
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import RECORDS_MAX, read_input_file
 from sim.plans.plan import Plan, with_current_scenario_name
-from sim.scenarios.field_generator import pick_one
+from sim.world.choices import pick_one
 
 FILE: Final = "plans.jsonl"
 _CANDIDATES: Final = 4

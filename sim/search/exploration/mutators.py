@@ -14,7 +14,7 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Del
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.coincidences import with_timed_fault_pattern
 from sim.scenarios.drawn_sizes import with_drawn_sizes
-from sim.scenarios.field_generator import CannotGenerateError, pick_one, random_log_uniform, regenerate_one_field
+from sim.scenarios.field_generator import CannotGenerateError, random_log_uniform, regenerate_one_field
 from sim.scenarios.fuzz import plan_with_traces
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -29,6 +29,7 @@ from sim.scenarios.plan_generator import (
 )
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import generate_plan
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
@@ -42,7 +43,8 @@ SHARES: Final = {
     "raft_fuzz": 8,
     "traces": 32,
     "vectors": 1,
-    "concurrent_admin": 3,
+    "concurrent_admin": 6,
+    "operator_mode": 1,
     "surveys": 3,
     "corruption": 2,
     "replacement": 1,

@@ -25,7 +25,6 @@ from sim.checkers.verdict import Kind
 from sim.conformance_pass import conformance_plans
 from sim.plans.actions import Play
 from sim.plans.plan import Plan, RecordedResult
-from sim.scenarios.field_generator import pick_one
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.search.exploration.corpus import Corpus
@@ -34,6 +33,7 @@ from sim.search.exploration.mutators import FUZZ, generate_random_plan, mutate_p
 from sim.search.exploration.reach import record_entered_functions
 from sim.search.shrinking import shrink
 from sim.search.workers import open_workers
+from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
 SHRINK_SECONDS: Final = 60.0

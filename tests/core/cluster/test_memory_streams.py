@@ -16,6 +16,7 @@ from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
 from tests.core.cluster.test_restores import download_backup, invite, upload
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
+from tests.support.stored_memory_streams import keep_memory_streams_on_disk
 
 SECRET: Final = b"the body of a message"
 
@@ -89,8 +90,8 @@ def test_a_stream_that_is_scaled_up_survives_the_restart_of_every_server() -> No
 @pytest.mark.req("CLU-REC-012")
 def test_a_stream_that_an_earlier_version_stored_keeps_its_messages_through_the_upgrade() -> None:
     """The messages then leave the disk."""
-    net, _ = filled(1, compact_entries=4, stores_all_memory_streams=True)
-    net.stores_all_memory_streams = False
+    with keep_memory_streams_on_disk():
+        net, _ = filled(1, compact_entries=4)
     holder = net.leader("/S-")
     assert servers_with_bodies(net) == [holder]
     assert count_messages(restart(net, holder)) == 5

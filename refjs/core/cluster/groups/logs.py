@@ -281,7 +281,7 @@ class ClusterLogs(Logs):
             self._disk.replace(_joined_marker_file(assignment), b"%d" % assignment.revision)
         servers = _to_server_ids(assignment.initial_members) if is_initial_member else []
         is_new = is_initial_member and not files and self._is_new_stream(assignment)
-        is_memory = config.storage is StorageKind.MEMORY and not self._options.stores_all_memory_streams
+        is_memory = config.storage is StorageKind.MEMORY
         group = self._open_raft_group(assignment.group, servers, is_new=is_new, is_memory=is_memory)
         log = GroupLog(group, GroupCodec(), group.assign_message_locations)
         raft = group.raft

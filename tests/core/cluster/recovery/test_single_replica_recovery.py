@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from base64 import b64decode
+from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -17,8 +19,16 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
+from tests.support.stored_memory_streams import keep_memory_streams_on_disk
 
 STORED = 40
+
+
+@pytest.fixture
+def storage(request: pytest.FixtureRequest) -> Iterator[str]:
+    """The stream's storage. A memory stream is on the disk, where an earlier release has left it."""
+    with keep_memory_streams_on_disk() if request.param == "memory" else nullcontext():
+        yield request.param
 
 
 def body(number: int) -> bytes:
@@ -29,7 +39,7 @@ def filled(
     replicas: int, compact_entries: int = 10_000, stored: int = STORED, storage: str = "file"
 ) -> tuple[ClusterNet, Client, str]:
     """Return a cluster with a stream, a client of a server that does not lead it, and the stream's leader."""
-    net = cluster(compact_entries=compact_entries, stores_all_memory_streams=True)
+    net = cluster(compact_entries=compact_entries)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas, "storage": storage})
     for number in range(1, stored + 1):
@@ -97,7 +107,7 @@ def test_a_damaged_log_entry_costs_a_single_replica_one_message(tenth: int) -> N
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-@pytest.mark.parametrize("storage", ["memory", "file"])
+@pytest.mark.parametrize("storage", ["memory", "file"], indirect=True)
 def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -> None:
     """A checkpoint that is corrupt in one place is repaired at the restart, and a warning is logged."""
     net, client, keeper = filled(replicas=1, compact_entries=10, storage=storage)
@@ -118,9 +128,10 @@ def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-def test_readable_part_of_a_badly_damaged_checkpoint_is_served() -> None:
+@pytest.mark.parametrize("storage", ["memory"], indirect=True)
+def test_readable_part_of_a_badly_damaged_checkpoint_is_served(storage: str) -> None:
     """The messages before and after the damage are intact, and the log names the lost ones."""
-    net, client, keeper = filled(replicas=1, compact_entries=10, stored=198, storage="memory")
+    net, client, keeper = filled(replicas=1, compact_entries=10, stored=198, storage=storage)
     for number in (199, 200):  # These follow the checkpoint.
         client.store("s", body(number))
     net.kill(keeper)
