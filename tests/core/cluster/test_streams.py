@@ -478,3 +478,14 @@ def test_message_schedule_continues_after_a_leader_change(net: ClusterNet, clien
     ticks = [body for body in stored(net)[0].values() if b"Nats-Scheduler: s.a" in body]
     assert 5 <= len(ticks) <= 8
     assert len(set(ticks)) == len(ticks)
+
+
+@pytest.mark.req("STR-CRT-003")
+def test_repeated_create_that_follows_an_uncommitted_deletion_creates_the_stream(net: ClusterNet) -> None:
+    """The request is valid both before and after the deletion, so "stream not found" is never the right response."""
+    client = net.connect(net.elect())
+    assert "config" in client.api("STREAM.CREATE.S", CONFIG)
+    client.ask("$JS.API.STREAM.DELETE.S")
+
+    assert client.api("STREAM.CREATE.S", CONFIG).get("error") is None
+    assert "config" in client.api("STREAM.INFO.S")

@@ -222,6 +222,8 @@ class StreamApi:
                 self._streams.api_total += 1  # The stream leader sends the response.
             elif refused is table.STREAM_RECONFIGURE_IN_PROGRESS and self._streams.assignments.get(name) is not known:
                 self.update(request)  # A concurrent update was applied first, so retry against the new configuration.
+            elif refused is table.STREAM_NOT_FOUND and request.kind == "stream_create_response":
+                self.create(request)  # The stream that had this name was deleted first.
             else:
                 request.reply_with_error(refused)
 
