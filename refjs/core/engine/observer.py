@@ -1,7 +1,7 @@
 """The interface through which the core reports what it does, so that ``refjs.diagnosis`` can explain it afterwards.
 
-A server has no observer unless its driver sets ``Router.observer`` or ``Engine.on_entry_applied``. An observer must not
-change any object that it receives, so a server behaves the same with and without an observer.
+A server has no observer unless its driver sets ``Router.observer``, ``Router.witness`` or ``Engine.on_entry_applied``.
+An observer must not change any object that it receives, so a server behaves the same with and without an observer.
 """
 
 from __future__ import annotations
@@ -58,6 +58,25 @@ class Observer(Protocol):
 
     def on_consumer_inactive(self, account: str, stream: str, consumer: Consumer) -> None:
         """Report that the server is about to delete a consumer because of its ``inactive_threshold``."""
+
+
+class Witness(Protocol):
+    """Sees what the server's own services receive and send, at the moment at which they do so."""
+
+    def on_request(self, message: Message) -> None:
+        """Report a message for a stream, a consumer or an API. Each subscription that it matches reports it."""
+
+    def on_response(self, account: str, message: Message) -> None:
+        """Report a message that the server has made, and will send after the current operation."""
+
+    def on_entry_proposed(self, group: str, entry: GroupEntry) -> None:
+        """Report an entry that a stream's leader proposes, other than a plain publish."""
+
+    def on_long_entry_started(self, group: str, entry: GroupEntry) -> None:
+        """Report that a replica begins an entry that may take several turns."""
+
+    def on_stream_counted(self, group: str) -> None:
+        """Report that a replica's number of messages is being put into a response."""
 
 
 def start_entry_and_notify(

@@ -48,7 +48,7 @@ from refjs.core.wire import encode
 from refjs.core.wire.encode import SIZE_LINES, SIZE_LINES_KEPT
 
 if TYPE_CHECKING:
-    from refjs.core.engine.observer import Observer
+    from refjs.core.engine.observer import Observer, Witness
     from refjs.core.engine.request_info import RequestInfo
 
 _API: Final = b"$JS.API."
@@ -322,12 +322,14 @@ class Router:
         """The queue groups of the routed message that is being delivered."""
         self.observer: Observer | None = None
         """The receiver of reports about what the server does. Only a test server has an observer."""
+        self.witness: Witness | None = None
+        """Only a simulated server has a witness, which judges its responses."""
 
     # -- internal publishing --------------------------------------------------------------------------------------
 
     def post(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
         """Queue a message from the server itself, to be published on ``target`` after the current operation."""
-        self.posts.append((account, Message(target, reply, header_size, body), ANY_STREAM))
+        self.queue_server_message(account, Message(target, reply, header_size, body))
 
     def post_unheld(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
         """Queue a message that confirms nothing about JetStream, and therefore waits for no fsync."""
@@ -335,10 +337,15 @@ class Router:
 
     def queue_server_message(self, account: Account, message: Message, stream: str = ANY_STREAM) -> None:
         """Queue ``message`` like ``post``. ``stream`` names the only stream whose messages it depends on."""
+        if self.witness is not None:
+            self.witness.on_response(account.name, message)
         self.posts.append((account, message, stream))
 
     def queue_run(self, account: Account, messages: list[Message], stream: str = ANY_STREAM) -> None:
         """Queue a consumer's deliveries, which all have the same target and a reply subject."""
+        if self.witness is not None:
+            for message in messages:
+                self.witness.on_response(account.name, message)
         if messages:
             self.posts.append((account, messages if len(messages) > 1 else messages[0], stream))
 
@@ -605,6 +612,8 @@ class Router:
         """Deliver a message to a client or an internal service. Return whether the message counts as received."""
         sink = subscription.sink
         if sink is not None:
+            if self.witness is not None:
+                self.witness.on_request(message)
             is_skipped = self.trace is not None and self.trace.only and not subscription.stores
             if is_skipped or (
                 self._depth and self._backlog.queue_if_over_budget(subscription, message, self.requester, self._depth)

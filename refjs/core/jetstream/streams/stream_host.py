@@ -460,6 +460,8 @@ class StreamHost(ServedStream):
         if self.pause.is_on:
             self.pause.defer(partial(self.propose, entry, answer))
             return
+        if self.engine.router.witness is not None:
+            self.engine.router.witness.on_entry_proposed(self.assignment.group, entry)
         index = self.log.propose(entry)
         if index == 0:
             self.gate.abandon_removals()
@@ -492,6 +494,8 @@ class StreamHost(ServedStream):
 
     def info(self) -> StreamInfo:
         """Return the stream's configuration and state for an API response (STR-INF-001)."""
+        if self.engine.router.witness is not None:
+            self.engine.router.witness.on_stream_counted(self.assignment.group)
         info = build_stream_info(self.engine, self.replica, self.assignment, is_leader=self.leading)
         self._sources.add_status_to_info(info)
         return info
@@ -543,6 +547,8 @@ class StreamHost(ServedStream):
             else:
                 outcome = start_entry_and_notify(notify, self.assignment, index, replica, entry)
             if isinstance(outcome, Unfinished):
+                if self.engine.router.witness is not None:
+                    self.engine.router.witness.on_long_entry_started(self.assignment.group, entry)
                 self.pause.apply(finish_entry(self, index, entry, before, outcome.steps))
             else:
                 self.follow_up_entry(index, entry, before, outcome)
