@@ -418,9 +418,8 @@ def generate_publisher(rng: Rng, scope: Scope, name: str, stream: str, **given: 
 
 def _generate_streams_and_clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     """Generate streams, consumers, their clients, and a few additional client actions."""
-    special = {0: _generate_fast_and_slow_clients, 1: _generate_late_acker, 2: _generate_fill_and_drain_stream}.get(
-        rng.below(12)
-    )
+    specials = _generate_fast_and_slow_clients, _generate_late_acker, _generate_fill_and_drain_stream
+    special = dict(enumerate((*specials, _generate_late_consumer, _generate_late_consumer))).get(rng.below(12))
     actions = _generate_mixed_workload(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     for _ in range(rng.below(5)):
@@ -442,6 +441,24 @@ def _generate_fast_and_slow_clients(rng: Rng, servers: int) -> tuple[Action, ...
         Work(0, "q2", 3, work_ms=50, ignore_one_in=pick_one(rng, (0, 7)), stream=stream, consumer=slow),
         Inspect(0, "i1", 200, stream),
         *([Delete(BEGIN_MS + 3_000, stream, slow)] if rng.below(2) else []),
+    )
+
+
+def _generate_late_consumer(rng: Rng, servers: int) -> tuple[Action, ...]:
+    """Generate a consumer that starts within the backlog of another one, and whose client arrives even later."""
+    (stream, *_), (early, late), at_ms = _STREAMS, _CONSUMERS, BEGIN_MS + rng.between(300, 1_200)
+    policy = pick_one(rng, (*["last_per_subject"] * 4, "last", "new", "all", "by_start_sequence"))
+    start = {"opt_start_seq": random_log_uniform(rng, 50)} if policy == "by_start_sequence" else {}
+    config: dict[str, object] = {"retention": pick_one(rng, ("interest", "interest", "interest", "limits"))}
+    shared: dict[str, object] = {"ack_wait": 500 * MILLISECOND, "filter_subject": f"{stream.lower()}.*"}
+    return (
+        AddStream(BEGIN_MS, stream, pick_one(rng, (1, min(3, servers))), config=config),
+        AddConsumer(BEGIN_MS, stream, early, shared),
+        *(Publish(0, f"p{n}", 30, 20 * n, stream=stream, subject=f"{stream.lower()}.{_TOKENS[n - 1]}") for n in (1, 2)),
+        Work(0, "q1", 3, work_ms=40, stream=stream, consumer=early),
+        AddConsumer(at_ms, stream, late, shared | start | {"deliver_policy": policy}),
+        Work(at_ms + pick_one(rng, (0, 2_000, 2_000)), "q2", stream=stream, consumer=late),
+        Inspect(0, "i1", 200, stream),
     )
 
 
