@@ -10,10 +10,8 @@ from sim.checkers.availability import check_majority_available
 from sim.checkers.client_guarantees import check_configs_converge, check_no_early_redelivery, check_timely_delivery
 from sim.checkers.consumer_acks import check_ack_floors, check_at_least_once, check_no_redelivery_after_ack
 from sim.checkers.consumer_limits import check_consumer_limits, check_no_paused_delivery
-from sim.checkers.consumer_state import check_consumer_state
 from sim.checkers.copies import check_mirrors_and_sources
 from sim.checkers.delivery_order import (
-    check_deliver_policy,
     check_delivery_counts,
     check_first_delivery_order,
     check_ordered_consumers,
@@ -54,8 +52,13 @@ from sim.checkers.raft_logs import (
     check_quorum_overlap,
     check_sync_before_reply,
 )
-from sim.checkers.reference.findings import check_agrees_with_reference
-from sim.checkers.reported_counts import check_pending_counts, check_stream_counts, check_timestamp_order
+from sim.checkers.reference.findings import (
+    check_agrees_with_reference,
+    check_consumer_state,
+    check_deliver_policy,
+    check_pending_counts,
+)
+from sim.checkers.reported_counts import check_stream_counts, check_timestamp_order
 from sim.checkers.retention import check_acked_are_removed, check_interest_retention, check_work_queue
 from sim.checkers.stale_reads import check_no_stale_reads
 from sim.checkers.stream_limits import (

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.core.types.units import Nanos, Seq
+from refjs.core.types.units import Nanos
 from refjs.support.wording import format_count
-from sim.checkers.consumer_acks import first_ack_times, seqs_possibly_at_max_deliver
 from sim.checkers.delivery_order import earliest_send_times
 from sim.checkers.evidence import Evidence, describe_delivery, describe_pull_request, describe_reported_value
-from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline, had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, ConsumerTerms, Delivered, FloorSeen, Mark, Outcome, Pulled, PullEnded
@@ -34,9 +32,6 @@ def check_consumer_limits(evidence: Evidence) -> Verdict:
         ):
             if 0 < most < count:
                 findings.append(_format_info_count_violation(floor, f"at most {most} {name}", count))
-    for consumer, limits in terms.items():
-        if limits.ack_policy == "explicit" and limits.max_ack_pending > 0:
-            findings += _check_max_ack_pending(evidence, consumer, limits)
     findings += [
         format_violation(
             each.at,
@@ -68,47 +63,6 @@ def check_no_paused_delivery(evidence: Evidence) -> Verdict:
                 actual = f"{delivered.client} received {_describe_delivery(delivered)}"
                 findings.append(format_violation(delivered.at, request, expected="no delivery", actual=actual))
     return verdict_from_findings("C9", C9, findings, examined=sum(map(len, pauses.values())))
-
-
-def _check_max_ack_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[Finding]:
-    """Return a violation for the first time that clients held more than ``max_ack_pending`` unacknowledged messages.
-
-    The checker may undercount pending acks, because a message that a client has acknowledged may still be pending on
-    the server.
-    """
-    if consumer not in (answers := first_ack_times(evidence)):
-        return []
-    removals = Removals(evidence, consumer.partition("/")[0])
-    last = {
-        each.seq: each.at
-        for each in evidence.delivered
-        if each.consumer == consumer and 0 < limits.max_deliver <= each.delivery
-    }
-    open_ones = {d.seq: d for d in evidence.delivered if d.consumer == consumer and d.seq not in answers[consumer]}
-    for seq in seqs_possibly_at_max_deliver(evidence, Interest(evidence, consumer), open_ones):
-        last.setdefault(seq, open_ones[seq].at)
-    changes: list[tuple[Nanos, int, Seq]] = []
-    held: set[Seq] = set()
-    for delivered in evidence.delivered:
-        # A message that a limit or a purge removed is no longer pending.
-        counts = not removals.any or removals.was_never_removed(delivered.seq)
-        if delivered.consumer == consumer and delivered.seq not in held and counts:
-            held.add(delivered.seq)
-            answered = min(answers[consumer].get(delivered.seq, NEVER), last.get(delivered.seq, NEVER))
-            if answered >= delivered.at and not 0 < limits.max_deliver <= delivered.delivery:
-                changes += [(delivered.at, 1, delivered.seq), (answered, -1, delivered.seq)]
-    pending = 0
-    for at, change, seq in sorted(changes):
-        pending += change
-        if pending > limits.max_ack_pending:
-            request = f"delivery of sequence {seq} from {consumer}"
-            expected = f"the consumer to stop at its max_ack_pending of {limits.max_ack_pending}"
-            return [
-                format_violation(
-                    at, request, expected=expected, actual=f"clients held {pending} unacknowledged messages"
-                )
-            ]
-    return []
 
 
 def _find_deliveries_beyond_pull(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:

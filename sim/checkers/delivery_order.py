@@ -1,4 +1,4 @@
-"""Checkers for delivery order: C1 (stream order), C2 (counts), C7 (ordered consumers) and C8 (start position).
+"""Checkers for delivery order: C1 (stream order), C2 (counts) and C7 (ordered consumers).
 
 The checkers merge the deliveries seen by several workers by sorting on the consumer sequence. If consumer sequences
 were not recorded, the deliveries stay in time order.
@@ -10,16 +10,14 @@ from bisect import bisect_left, bisect_right
 from typing import Final
 
 from refjs.core.types.units import Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, Request, describe_delivery
-from sim.checkers.expectations import Interest, Removals
+from sim.checkers.evidence import Evidence, describe_delivery
+from sim.checkers.expectations import Interest
 from sim.checkers.verdict import Finding, Verdict, format_violation, seconds, verdict_from_findings
-from sim.histories.records import Acked, Action, Delivered, Outcome
-from sim.world.world import NEVER
+from sim.histories.records import Acked, Delivered
 
 C1: Final = "first deliveries follow stream order"
 C2: Final = "each delivery has the next consumer sequence, and delivery counts are exact"
 C7: Final = "an ordered consumer receives the stream in order, with no gaps or duplicates"
-C8: Final = "each consumer starts at the message that its deliver policy specifies"
 
 
 def check_first_delivery_order(evidence: Evidence) -> Verdict:
@@ -110,34 +108,6 @@ def check_ordered_consumers(evidence: Evidence) -> Verdict:
     return verdict_from_findings("C7", C7, findings, examined=examined)
 
 
-def check_deliver_policy(evidence: Evidence) -> Verdict:
-    """C8: check that a consumer starts with the first message that its deliver policy selects.
-
-    A message published while the consumer was being created may be either included or excluded.
-    """
-    findings: list[Finding] = []
-    examined = 0
-    created = {r.record.target: r for r in reversed(evidence.asked(Action.CREATE_CONSUMER))}
-    for consumer, deliveries in deliveries_by_consumer(evidence).items():
-        first = deliveries[0]
-        if consumer not in created or first.consumer_seq != 1:
-            continue
-        interest, stream = Interest(evidence, consumer), consumer.partition("/")[0]
-        acked = [p for p in evidence.publishes.get(stream, []) if p.outcome is Outcome.OK and not p.duplicate]
-        kept = {seq for node in evidence.observed.get(stream, []) for seq, _ in node.messages}
-        matching = [p for p in acked if interest.matches_filter(p)]
-        removals = Removals(evidence, stream)
-        lasting = {publish.seq for publish in matching if removals.was_never_removed(publish.seq)}
-        lowest, highest = _first_delivery_seq_bounds(interest, created[consumer], matching, kept, lasting)
-        examined += 1
-        if not lowest <= first.seq <= highest:
-            policy = interest.terms.deliver_policy
-            expected = f"at least {lowest}" if first.seq < lowest else f"at most {highest}"
-            start = f"deliver policy {policy} to start at a sequence of {expected}"
-            findings.append(_format_delivery_violation(first, start, f"the consumer started with sequence {first.seq}"))
-    return verdict_from_findings("C8", C8, findings, examined=examined)
-
-
 def deliveries_by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
     """Return the deliveries of each consumer, sorted by consumer sequence."""
     found: dict[str, list[Delivered]] = {}
@@ -183,31 +153,6 @@ def _find_seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
 
 def _seqs_between_deliveries(there: list[Seq], one: Delivered, other: Delivered) -> list[Seq]:
     return there[bisect_right(there, one.seq) : bisect_left(there, other.seq)]
-
-
-def _first_delivery_seq_bounds(
-    interest: Interest, created: Request, matching: list[Publish], kept: set[Seq], lasting: set[Seq]
-) -> tuple[Seq, Seq]:
-    """Return the lowest and highest stream sequence that a consumer's first delivery may have.
-
-    ``kept`` holds the sequences that are still stored at the end of the run. ``lasting`` holds the sequences that were
-    certainly stored when the consumer reached them.
-    """
-    before = max((p.seq for p in matching if p.completed < created.invoked), default=0)
-    after = min((p.seq for p in matching if p.invoked > created.completed and p.seq in lasting), default=NEVER)
-    match interest.terms.deliver_policy:
-        case "new":
-            return before + 1, after
-        case "last":  # the last message may have been removed before the consumer started
-            return max((p.seq for p in matching if p.completed < created.invoked and p.seq in kept), default=0), after
-        # The history does not show where a consumer with these deliver policies starts.
-        case "by_start_time" | "last_per_subject":
-            return 0, NEVER
-        case "by_start_sequence":
-            start = interest.terms.opt_start_seq
-            return start, min((p.seq for p in matching if p.seq >= start and p.seq in kept), default=NEVER)
-        case _:
-            return 0, min((p.seq for p in matching if p.seq in kept), default=NEVER)
 
 
 def _format_delivery_violation(delivered: Delivered, expected: str, actual: str) -> Finding:

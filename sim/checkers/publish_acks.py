@@ -107,34 +107,12 @@ def check_deduplication(evidence: Evidence) -> Verdict:
         groups, window_ns = _group_by_msg_id(publishes), _min_duplicate_window(evidence, stream)
         examined += len(publishes)
         findings += [problem for group in groups for problem in _find_conflicting_acks(group, window_ns)]
-        findings += _find_dedup_after_window(evidence, stream, groups)
         late = {publish.value for group in groups if _msg_id_group_time_span(group) > window_ns for publish in group}
         late |= {publish.value for publish in publishes if _retry_duration(publish) > window_ns}
         once = {publish.value for publish in publishes if publish.message_id} - late
         for observed in evidence.observed.get(stream, []):
             findings += _find_stored_duplicates(observed, once, publishes)
     return verdict_from_findings("P6", P6, findings, examined=examined)
-
-
-def _find_dedup_after_window(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[Finding]:
-    """Return a violation for each publish that was treated as a duplicate long after the duplicate window expired."""
-    windows = [terms.duplicate_window for terms in evidence.all_terms(stream)]
-    if not windows or evidence.had_wrong_clocks():
-        return []
-    window, findings = max(windows) + evidence.bounds.clock_ns, list[Finding]()
-    for group in groups:
-        stored = {p.seq: p for p in group if p.outcome is Outcome.OK and not p.duplicate}
-        findings += [
-            _format_wrong_ack_violation(
-                publish,
-                f"a new sequence because the duplicate window of {stored[publish.seq]} had expired",
-                "it was treated as a duplicate",
-            )
-            for publish in group
-            if publish.duplicate and publish.seq in stored and publish.attempts == 1
-            if publish.invoked > stored[publish.seq].completed + window
-        ]
-    return findings
 
 
 def _min_duplicate_window(evidence: Evidence, stream: str) -> Nanos:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Final
 
 from refjs.core.types.units import Nanos, Seq
@@ -15,7 +14,7 @@ from sim.histories.records import Acked, Action, Outcome
 from sim.world.world import NEVER
 
 W1: Final = "a work queue delivers each message to one consumer and keeps it until it is acknowledged"
-W2: Final = "interest retention keeps the messages that a consumer still needs, and none that no consumer matched"
+W2: Final = "interest retention keeps the messages that a consumer still needs"
 W3: Final = "a message is removed from every replica after its last required acknowledgement"
 
 
@@ -41,50 +40,9 @@ def check_work_queue(evidence: Evidence) -> Verdict:
 
 
 def check_interest_retention(evidence: Evidence) -> Verdict:
-    """W2: check that an interest stream keeps a message until every consumer that predates it has acknowledged it.
-
-    An interest stream must not keep a message that matched no consumer at the time of the publish.
-    """
+    """W2: check that an interest stream keeps a message until every consumer that predates it has acknowledged it."""
     findings, examined = _find_early_removals(evidence, "interest")
-    return verdict_from_findings("W2", W2, findings + _find_kept_without_interest(evidence), examined=examined)
-
-
-def _find_kept_without_interest(evidence: Evidence) -> list[Finding]:
-    """Return a violation for each message that an interest stream kept although the message matched no consumer.
-
-    A consumer that was still being created at the time of the publish counts as existing.
-    """
-    findings: list[Finding] = []
-    deleted = {request.record.target.partition("/")[0] for request in evidence.asked(Action.DELETE_CONSUMER)}
-    for stream, publishes in evidence.publishes.items():
-        if {terms.retention for terms in evidence.all_terms(stream)} != {"interest"} or stream in deleted:
-            continue
-        created = {
-            request.record.target: request.invoked
-            for request in reversed(evidence.asked(Action.CREATE_CONSUMER))
-            if request.record.target.partition("/")[0] == stream
-        }
-        interests = [(Interest(evidence, name), since) for name, since in created.items()]
-        copies = [origin for origin in mirror_and_source_origins(evidence) if origin.name == stream]
-        unwanted = {
-            publish.value: publish
-            for publish in publishes
-            if publish.outcome is Outcome.OK and not publish.duplicate
-            if not any(since <= publish.completed and interest.matches_filter(publish) for interest, since in interests)
-            if not any(origin.may_copy_message(0, publish.subject) for origin in copies)
-        }
-        findings += [
-            format_violation(
-                node.at,
-                unwanted[value],
-                expected=f"no stored message because no consumer of {stream} was interested in it",
-                actual=f"{node.server} held it",
-            )
-            for node in evidence.observed.get(stream, [])
-            for seq, value in node.messages
-            if value in unwanted and unwanted[value].seq == seq
-        ]
-    return findings
+    return verdict_from_findings("W2", W2, findings, examined=examined)
 
 
 def check_acked_are_removed(evidence: Evidence) -> Verdict:
@@ -162,8 +120,8 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
         interests, removals = _surviving_consumers(evidence, stream), Removals(evidence, stream)
         taken = {seq for name, seqs in answers.items() if name.partition("/")[0] == stream for seq in seqs}
         acked = [p for p in publishes if p.outcome is Outcome.OK and not (removals.any and removals.may_be_removed(p))]
-        if removals.per_subject:
-            acked = _select_newest_per_subject(acked, publishes, removals.per_subject)
+        if removals.per_subject:  # Only the reference knows which messages the limit has removed (P17).
+            continue
         examined += len(acked)
         if retention == "workqueue":
             deletions = evidence.asked(Action.DELETE_CONSUMER)
@@ -191,21 +149,6 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
                 if publish.seq <= node.last_seq and held.get(publish.seq) != publish.value and not excused(publish)
             ]
     return findings, examined
-
-
-def _select_newest_per_subject(acked: list[Publish], publishes: list[Publish], most: int) -> list[Publish]:
-    """Return the acknowledged publishes that are certainly among the ``most`` newest on their subject."""
-    later: Counter[str] = Counter(publish.subject for publish in publishes if publish.outcome is Outcome.UNKNOWN)
-    newest: list[Publish] = []
-    for publish in sorted(acked, key=_publish_seq, reverse=True):
-        if later[publish.subject] < most:
-            newest.append(publish)
-        later[publish.subject] += 1
-    return newest
-
-
-def _publish_seq(publish: Publish) -> Seq:
-    return publish.seq
 
 
 def _find_consumer_needing_message(

@@ -46,8 +46,6 @@ def run_exploration(args: Namespace) -> int:
     for name in scenarios:
         if name not in SHARES:
             raise BadInputError(f"{name!r} cannot be explored; these can: {', '.join(SHARES)}")
-    if COMPILED:
-        print("the two judges of long operations do not run, because they need the uncompiled core", file=sys.stderr)
     with closing(Corpus(args.out)) as corpus, SearchRun(args.budget) as search:
         if corpus.entries:
             print(f"resuming from {format_count(len(corpus.entries), 'plan')} in {args.out}", file=sys.stderr)

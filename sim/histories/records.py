@@ -467,10 +467,9 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
 
 @final
 class Reanswered(msgspec.Struct, frozen=True, tag="answered again", omit_defaults=True):
-    """A client received a second response to one request before any fault or leader change had occurred.
+    """A client received a second response, which starts with ``answer``, to ``request`` before any fault or new leader.
 
-    ``answer`` holds the start of the duplicate response, and ``request`` is the subject of the request. With
-    ``refusal``, a server has instead carried out a request for which the client received that error, at any time.
+    With ``refusal``, a server has instead carried out a request for which the client received that error, at any time.
     """
 
     at: Nanos
@@ -659,9 +658,8 @@ REFERENCE: Final = "the reference"
 class Unequal(msgspec.Struct, frozen=True, tag="unequal", omit_defaults=True):
     """A field of a Raft group's state differs between ``server`` and ``other`` at the same log index.
 
-    ``here`` is the field's value on ``server``, and ``there`` is its value on ``other``. Instead of a second server,
-    ``other`` can be ``the reference`` or ``its disk``. If ``other`` is empty, the server's state was compared with
-    the state restored from its own snapshot.
+    ``here`` is the field's value on ``server``, and ``there`` is its value on ``other``. That is a second server,
+    ``the reference``, ``its disk``, or empty for the state restored from the server's own snapshot.
     """
 
     at: Nanos
@@ -709,13 +707,16 @@ class Monitored(msgspec.Struct, frozen=True, tag="monitored", omit_defaults=True
 
 
 @final
-class EntriesJudged(msgspec.Struct, frozen=True, tag="judged"):
-    """As the leader of streams, ``server`` applied ``entries`` log entries. The reference has judged ``judged``."""
+class EntriesJudged(msgspec.Struct, frozen=True, tag="judged", omit_defaults=True):
+    """How many of a leader's entries the reference has judged, why it skipped others, and the responses it judged."""
 
     at: Nanos
     server: str
     entries: int
     judged: int
+    stream: str = ""
+    skipped: dict[str, int] = {}
+    responses: dict[str, int] = {}
 
 
 @final

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
 from typing import Final
 
 from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
-from refjs.support.core_build import COMPILED
-from sim.checkers.online.stepped_removals import judge_stepped_removals
 from sim.plans.actions import Publish, Vary
 from sim.plans.plan import Plan, with_small_sizes
 from sim.world.choices import pick_one
-from sim.world.setup import ALL_SIZES, Setup, SizeGroup
+from sim.world.setup import ALL_SIZES, SizeGroup
 
 _PADDINGS: Final = (0, 0, 100, 700)
 """With small sizes, the largest of these payloads exceeds a block and a write."""
@@ -39,13 +35,3 @@ def with_drawn_sizes_and_payloads(rng: Rng, plan: Plan) -> Plan:
         for each in plan.clients or ()
     )
     return replace(plan, clients=clients)
-
-
-@contextmanager
-def judge_removals_of_small_sizes(setup: Setup) -> Iterator[None]:
-    """Judge the reads during removals, if the sizes can make a removal take several steps.
-
-    The judge wraps methods of the core, which a compiled core does not allow.
-    """
-    with judge_stepped_removals() if setup.small_sizes and not COMPILED else nullcontext():
-        yield

@@ -30,7 +30,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull, Vary
 from sim.plans.plan import Plan
 from sim.scenarios import configurations, outages
-from sim.scenarios.drawn_sizes import judge_removals_of_small_sizes, with_drawn_sizes
+from sim.scenarios.drawn_sizes import with_drawn_sizes
 from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
 from sim.scenarios.field_generator import (
     generate_fault_or_action,
@@ -94,7 +94,6 @@ def fuzz() -> Scenario:
         generate_complete_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
-        within=judge_removals_of_small_sizes,
         draw_sizes=with_drawn_sizes,
     )
 
@@ -108,7 +107,6 @@ def varied_configs_scenario() -> Scenario:
         configurations.generate_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
-        within=judge_removals_of_small_sizes,
         draw_sizes=with_drawn_sizes,
     )
 
@@ -144,7 +142,6 @@ def conformance_trace_scenario() -> Scenario:
         _deploy_cluster_or_standalone,
         _generate_trace_plan,
         clients=(),
-        within=judge_removals_of_small_sizes,
         draw_sizes=with_drawn_sizes,
     )
 
@@ -159,7 +156,6 @@ def corruption() -> Scenario:
         clients=(),
         only_of_groups=frozenset(STANDALONE),
         only_if_survivable=FOLLOWS.union(BEYOND_REPAIR),
-        within=judge_removals_of_small_sizes,
         draw_sizes=with_drawn_sizes,
     )
 

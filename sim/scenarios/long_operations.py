@@ -6,8 +6,6 @@ stop has interrupted can be finished only by the servers.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
@@ -15,10 +13,6 @@ from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND
-from refjs.support.core_build import COMPILED
-from sim.checkers.online.stepped_removals import call_first, judge_stepped_removals
-from sim.checkers.online.whole_operations import judge_whole_operations
-from sim.deployments import final_state
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.long_work import LONG_WORK_CUES
 from sim.deployments.standalone_server import StandaloneServer
@@ -56,7 +50,6 @@ def long_operations() -> Scenario:
         partial(JetStreamCluster, quicker=_QUICKER),
         _generate_plan,
         properties=properties_except(SHORT_RUN),
-        within=_judge_operations,
         draw_sizes=_draw_sizes,
     )
 
@@ -71,22 +64,8 @@ def long_operations_standalone() -> Scenario:
         _generate_plan,
         setup=Setup(servers=1),
         properties=properties_except(STANDALONE),
-        within=_judge_operations,
         draw_sizes=_draw_sizes,
     )
-
-
-@contextmanager
-def _judge_operations(_setup: Setup) -> Iterator[None]:
-    if COMPILED:  # The judges wrap methods of the core.
-        yield
-        return
-    with (
-        judge_stepped_removals(),
-        judge_whole_operations() as judge,
-        call_first(final_state, "record_final_state", judge.on_end),
-    ):
-        yield
 
 
 def _draw_sizes(rng: Rng, plan: Plan) -> Plan:

@@ -93,8 +93,6 @@ class Scenario:
     """Additional SimPy processes, which start with each run."""
     only_of_groups: frozenset[str] = frozenset()
     """The properties that are not checked if the plan has only one server."""
-    within: Callable[[Setup], AbstractContextManager[None]] = lambda _setup: nullcontext()
-    """Returns a context manager that applies process-wide settings for the duration of a run."""
     guest: Guest | None = None
     """Returns a context manager that runs a user's application while the plan is played."""
     only_if_survivable: frozenset[str] = frozenset()
@@ -179,7 +177,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     # A user's application may compute for as long as it likes.
     watchdog = raise_if_stalled(world, len(plan.server_names)) if scenario.guest is None else nullcontext()
     try:
-        with infrequent_gc(), scenario.within(plan.setup or Setup()), watchdog:
+        with infrequent_gc(), watchdog:
             _execute_plan(scenario, world, history, plan)
     except (BadPlanError, BdbQuit):  # A debugger raises BdbQuit when the user quits.
         raise

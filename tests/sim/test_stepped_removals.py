@@ -10,20 +10,33 @@ from typing import Any, Final
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.core.broker.broker import Broker
+from refjs.core.broker.monitoring import jsz
+from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.observer import Change
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.read_gate import ReadGate
+from refjs.core.jetstream.api import leader_info
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.entries import ReleaseForConsumer
+from refjs.core.stream.entries import Expire, PurgeRange, TrimPerSubject, TrimRange
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from sim import SCENARIOS, Plan, run
-from sim.checkers.online.stepped_removals import SteppedRemovals, judge_stepped_removals
+from sim.checkers.online.replica_audit import Auditor
+from sim.checkers.reference.judge import ReferenceJudge
 from sim.deployments.small_sizes import SHORT_TURNS, SMALL_SIZES
+from sim.histories.history import History
+from sim.histories.records import Unequal
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.plans.plan import parse_plan
+from sim.world.disk import SimDisk
 from sim.world.setup import ALL_SIZES, Setup
+from sim.world.world import World
 from tests.support.cluster_net import Client, ClusterNet
 from tests.support.virtual_api import ask, enter, received
 
@@ -155,17 +168,77 @@ _COUNTS: Final[dict[str, Callable[[_Scene], bytes]]] = {
 """The requests that see how many messages are stored. Each function returns the inbox."""
 
 
+class _Judges:
+    """The reference's judges of all servers in a test. ``steps`` counts the log entries that are steps of removals."""
+
+    def __init__(self) -> None:
+        self._history = History()
+        self.of_broker: dict[Broker, ReferenceJudge] = {}
+        self._steps: set[int] = set()
+
+    def watch(self, broker: Broker) -> None:
+        world = World(0)
+        self.of_broker[broker] = ReferenceJudge(Auditor(self._history), SimDisk(world, world.stream("disk")))
+        self.of_broker[broker].watch(broker)
+        judge_entry = broker.engine.on_entry_applied
+
+        def count_step(change: Change) -> None:
+            assert judge_entry is not None
+            judge_entry(change)
+            if isinstance(change.entry, PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer | Expire):
+                self._steps.add(change.position)
+
+        broker.engine.on_entry_applied = count_step
+
+    @property
+    def steps(self) -> int:
+        return len(self._steps)
+
+    def take_findings(self) -> set[str]:
+        found = {each.field for each in self._history.of(Unequal)}
+        self._history.records.clear()
+        return found
+
+
+def _report_counts(*hosts: StreamHost) -> None:
+    for host in hosts:
+        assert host.engine.router.witness is not None
+        host.engine.router.witness.on_stream_counted(host.assignment.group)
+
+
 @pytest.fixture
-def judge() -> Iterator[SteppedRemovals]:
-    """Judge the reads."""
-    with judge_stepped_removals() as judge:
-        yield judge
+def judge(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Judges]:
+    """Judge every server, also when it adds a stream's size to a total. No finding may be left at the end."""
+    judges = _Judges()
+
+    def call_after(owner: object, name: str, watch: Callable[..., object]) -> None:
+        original = getattr(owner, name)
+
+        def wrapper(*arguments: object, **named: object) -> object:
+            result = original(*arguments, **named)
+            watch(*arguments)
+            return result
+
+        monkeypatch.setattr(owner, name, wrapper)
+
+    def end_turn(broker: Broker, *_rest: object) -> None:
+        if broker in judges.of_broker:
+            judges.of_broker[broker].start_models(broker)
+
+    call_after(Broker, "__init__", lambda broker, *_: judges.watch(broker))
+    call_after(Broker, "step", end_turn)
+    call_after(Node, "step", lambda node, *_: end_turn(node.broker))
+    call_after(leader_info, "answer_meta_query_for_stream", lambda host, _about: _report_counts(host))
+    call_after(jsz, "_account_json", lambda _source, streams, _options: _report_counts(*streams.hosts.values()))
+    call_after(jsz, "_add_stream_totals", lambda _members, streams: _report_counts(*(each.host for each in streams)))
+    yield judges
+    assert judges.take_findings() == set()
 
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.parametrize("begin", _REMOVALS)
 def test_reads_during_a_removal_wait_for_its_last_step(
-    begin: Callable[[int], tuple[_Scene, int]], judge: SteppedRemovals
+    begin: Callable[[int], tuple[_Scene, int]], judge: _Judges
 ) -> None:
     """The judge sees no such message, the removal finishes, and every read gets a response."""
     scene, left = begin(1)
@@ -178,23 +251,22 @@ def test_reads_during_a_removal_wait_for_its_last_step(
 
 
 @pytest.mark.parametrize("begin", _REMOVALS)
-@pytest.mark.usefixtures("judge")
 def test_judge_notices_a_server_whose_readers_do_not_wait(
-    begin: Callable[[int], tuple[_Scene, int]], monkeypatch: pytest.MonkeyPatch
+    begin: Callable[[int], tuple[_Scene, int]], judge: _Judges, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each kind of removal fails the judge if the gate stays open."""
     monkeypatch.setattr(ReadGate, "close", lambda *_: None)
     scene, _ = begin(1)
+    scene.read_for_a_while(Random(1), 40)
+    scene.count_messages()
 
-    with pytest.raises(AssertionError, match=r"was read (during its removal|after it expired)"):  # noqa: PT012
-        scene.read_for_a_while(Random(1), 40)
-        scene.count_messages()
+    assert judge.take_findings() & {"read during a removal", "read after an expiry"}
 
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.parametrize("begin", _REMOVALS)
 def test_counts_during_a_removal_wait_for_its_last_step(
-    begin: Callable[[int], tuple[_Scene, int]], judge: SteppedRemovals
+    begin: Callable[[int], tuple[_Scene, int]], judge: _Judges
 ) -> None:
     """The judge sees no such count, and every request gets a response that lacks no stream."""
     scene, left = begin(1)
@@ -212,16 +284,17 @@ def test_counts_during_a_removal_wait_for_its_last_step(
 
 
 @pytest.mark.parametrize("count", _COUNTS)
-@pytest.mark.usefixtures("judge")
-def test_judge_notices_a_server_whose_counts_do_not_wait(count: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_judge_notices_a_server_whose_counts_do_not_wait(
+    count: str, judge: _Judges, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Each kind of request fails the judge if the gate stays open."""
     monkeypatch.setattr(ReadGate, "close", lambda *_: None)
     scene, _ = _purge(1)
     scene.net.run(3 * MILLISECOND)
     _COUNTS[count](scene)
+    scene.net.run(SECOND)
 
-    with pytest.raises(AssertionError, match="was read during its removal"):
-        scene.net.run(SECOND)
+    assert "read during a removal" in judge.take_findings()
 
 
 @pytest.mark.req("STR-LIM-015")
@@ -297,9 +370,7 @@ def test_plain_publishes_wait_only_behind_one_that_must_wait(blocks: list[bytes]
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.parametrize("begin", _REMOVALS)
-def test_many_waiting_publishes_end_the_steps(
-    begin: Callable[[int], tuple[_Scene, int]], judge: SteppedRemovals
-) -> None:
+def test_many_waiting_publishes_end_the_steps(begin: Callable[[int], tuple[_Scene, int]], judge: _Judges) -> None:
     """The last entry removes the rest, so that the server holds few messages in memory and drops none."""
     scene, _ = begin(1)
     scene.net.run(3 * MILLISECOND)
@@ -407,7 +478,7 @@ def test_small_sizes_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:
     assert run(SCENARIOS["fuzz"], 1, plan).result.kind == "ok", run(SCENARIOS["fuzz"], 1, plan).result
 
     monkeypatch.setattr(ReadGate, "close", lambda *_: None)
-    assert "was read during its removal" in str(run(SCENARIOS["fuzz"], 1, plan).result)
+    assert "read during a removal" in str(run(SCENARIOS["fuzz"], 1, plan).result)
 
 
 def test_last_step_of_an_expiry_check_is_not_taken_for_a_new_check() -> None:

@@ -397,7 +397,7 @@
   function: MessageStore.clear
   sound: max(self.last_seq, next_seq - 1)
   faulty: '0'
-  killed_by: [P1, P2, P3, P9, C3, C4, C8, C13, R12]
+  killed_by: [P1, P2, P3, P9, P17, C3, C4, C13, R12]
   scenario: retention
 
 - name: a mirror resumes one message too late
@@ -634,7 +634,7 @@
   function: Consumer.is_exhausted
   sound: self.deliveries.get(seq, 1)
   faulty: self.deliveries.get(seq, 1) + 1
-  killed_by: [C3, C4, C12]
+  killed_by: [P17, C3, C4]
   scenario: retention
   clients:
   - {do: add_stream, at_ms: 0}
@@ -701,7 +701,7 @@
   module: refjs.core.jetstream.consumers.delivery_order
   function: DeliveryOrder._has_room
   insert: return True
-  killed_by: [C5]
+  killed_by: [P17]
   scenario: retention
 
 - name: a pull gets one message too many
@@ -941,6 +941,15 @@
   - {do: publish, at_ms: 0, client: p1, count: 3}
   - {do: work, at_ms: 0, client: w1, ignore_one_in: 2}
   - {do: inspect, at_ms: 0, client: i1}
+
+- name: consumer info hides unacknowledged messages
+  story: '`num_ack_pending` is always 0.'
+  module: refjs.core.jetstream.consumers.consumer_host
+  function: ConsumerHost.info
+  sound: return info
+  insert: info.num_ack_pending = 0
+  killed_by: [C12]
+  scenario: mixed_workload
 
 - name: a consumer deletion is only confirmed
   story: The server answers the request without proposing the deletion.

@@ -249,6 +249,7 @@ def comparable_fields(state: Replica | JetStream) -> Facts:
     if isinstance(state, JetStream):
         return _assignment_fields_by_stream(state.assignments())
     facts: dict[str, object] = {"revision": state.revision, "restore flag": state.restoring}
+    facts["begun removals"] = tuple(state.begun)
     facts |= _comparable_stream_fields(state.stream)
     for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
         copied = state.positions.copied_position(key)

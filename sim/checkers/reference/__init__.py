@@ -1,8 +1,11 @@
-"""Judges each stream of a simulated run with ``refjs.reference``, entry by entry.
+"""Judges each stream of a simulated run with ``refjs.reference``, entry by entry and response by response.
 
+- ``judge`` follows a server during a run, and ``findings`` reports the differences afterwards.
 - ``model`` adapts the reference's stream and consumers to a server's log.
 - ``conversion`` translates settings, messages and a replica's state into the reference's terms.
-- ``replay`` applies one log entry to the model, and returns what the replica should have done.
-  ``consumer_replay`` does so for the entries of a consumer.
-- ``judge`` compares the two during a run, and ``findings`` reports the differences afterwards.
+- ``replay`` applies one log entry to the model, and ``consumer_replay`` does so for the entries of a consumer.
+  ``applied_entries`` compares the result with the replica's.
+- ``requests`` pairs each response with its request. ``responses`` compares the responses to reads with the model, and
+  ``refusals`` asks the reference whether a refused request should have succeeded.
+- ``long_removals`` judges what clients see while a removal takes several entries.
 """

@@ -87,7 +87,9 @@ def reschedule(
         case InProgress():
             consumer.in_progress(entry.seq, entry.timestamp)
         case ExhaustDeliveries():
-            consumer.exhaust(entry.seq)
+            # The leader may have chosen the message before an update raised ``max_deliver``.
+            if consumer.has_reached_max_deliver(entry.seq) or consumer.revision:
+                consumer.exhaust(entry.seq)
     if isinstance(entry, Nak | InProgress | ExhaustDeliveries):
         consumer.confirm([entry.seq] if entry.seq in consumer.ack_pending or entry.seq in consumer.exhausted else [])
 

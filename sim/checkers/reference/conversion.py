@@ -10,8 +10,9 @@ from refjs.core.replica.replica import Replica
 from refjs.core.stream.duplicate_window import is_hashed_msg_id
 from refjs.core.stream.entries import Publish
 from refjs.core.types import config as core
+from refjs.core.types.message import Message as WireMessage
 from refjs.core.types.message import StoredMessage
-from refjs.reference.config import ConsumerConfig, Source, StreamConfig
+from refjs.reference.config import ConsumerConfig, ConsumerLimits, Republish, Source, StreamConfig
 from refjs.reference.consumer import AckPending, SequencePair
 from refjs.reference.message import Message
 from refjs.reference.transform import Transform
@@ -27,23 +28,30 @@ def _copy_shared_fields(record: object, kind: type[DataclassInstance]) -> dict[s
     return {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
 
 
+def _convert_source(source: core.StreamSource) -> Source:
+    transforms = tuple(Transform(each.src, each.dest) for each in source.subject_transforms)
+    return Source(**_copy_shared_fields(source, Source) | {"subject_transforms": transforms})
+
+
 def convert_stream_config(config: core.StreamConfig) -> StreamConfig:
-    """Return the settings of a stream. Of its origins, only their presence affects the entries of its log."""
-    transform = config.subject_transform
+    """Return the settings of a stream."""
+    transform, republish = config.subject_transform, config.republish
     nested = {
         "subject_transform": None if transform is None else Transform(transform.src, transform.dest),
-        "mirror": None if config.mirror is None else Source(config.mirror.name),
-        "sources": tuple(Source(each.name) for each in config.sources),
+        "republish": None if republish is None else Republish(**_copy_shared_fields(republish, Republish)),
+        "consumer_limits": ConsumerLimits(**_copy_shared_fields(config.consumer_limits, ConsumerLimits)),
+        "mirror": None if config.mirror is None else _convert_source(config.mirror),
+        "sources": tuple(map(_convert_source, config.sources)),
     }
     return StreamConfig(**_copy_shared_fields(config, StreamConfig) | nested)
 
 
 def convert_consumer_config(config: core.ConsumerConfig) -> ConsumerConfig:
     """Return the settings of a consumer."""
-    return ConsumerConfig(**_copy_shared_fields(config, ConsumerConfig))
+    return ConsumerConfig(**_copy_shared_fields(config, ConsumerConfig) | {"durable": bool(config.durable_name)})
 
 
-def convert_message(seq: int, timestamp: int, source: Publish | StoredMessage) -> Message:
+def convert_message(seq: int, timestamp: int, source: Publish | StoredMessage | WireMessage) -> Message:
     """Return a message. The reference knows only subjects in UTF-8 and headers in their usual layout."""
     body = source.body
     block = body[: source.header_size]

@@ -1,4 +1,4 @@
-"""Compares what a stream's leader does with each log entry with what the reference does.
+"""Compares what a stream's leader does with each log entry and each request with what the reference does.
 
 The model starts from the leader's state, and then evolves on its own. The comparisons of ``online.replica_audit`` tie
 the followers and each restarted server to that leader.
@@ -6,177 +6,224 @@ the followers and each restarted server to that leader.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from functools import partial
 from typing import Final, final
 
 from refjs.core.broker.broker import Broker
-from refjs.core.consumer.consumer import Applied, Consumer
-from refjs.core.consumer.entries import Deliver
+from refjs.core.consumer.consumer import Applied
 from refjs.core.engine.observer import Change
-from refjs.core.replica.entries import ForConsumer, Publishes
-from refjs.core.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes
-from refjs.core.replica.replica import Replica
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream.copied import Unexpected
-from refjs.core.stream.entries import Duplicate, Publish, Refused, Removed, Stored
-from refjs.core.types.config import AckPolicy
-from sim.checkers.online.replica_audit import Auditor, Facts
-from sim.checkers.reference.model import ModelConsumer, UnmodelledError
-from sim.checkers.reference.replay import Replay, describe_message, describe_refusal
+from refjs.core.types.message import LostMessage, Message
+from refjs.core.types.units import SECOND, Nanos, Seq
+from sim.checkers.online.replica_audit import Auditor
+from sim.checkers.reference.applied_entries import compare_entry
+from sim.checkers.reference.long_removals import LongRemovals
+from sim.checkers.reference.model import START, Compared, UnmodelledError
+from sim.checkers.reference.replay import Replay
+from sim.checkers.reference.response_judge import ResponseJudge
+from sim.checkers.reference.term import Term, Totals, can_read
 from sim.histories.records import REFERENCE, EntriesJudged
 from sim.world.disk import SimDisk
 
 MESSAGES_MAX: Final = 5_000
 """The size up to which a stream is judged. The reference keeps a plain list, so each entry costs time per message."""
-_EVERY: Final = 16
-"""The number of entries between two comparisons of all consumers, and between two attempts to start a model."""
-_EVERY_FOR_BYTES: Final = 128
+_RETRY: Final = 16
+"""The number of entries between two attempts to start a model."""
+_UNREADABLE: Final = "an unreadable message"
+_READ_ERRORS: Final = (LostBodyError, LostMessage, UnreadableMessage)
+_STALLED: Final[Nanos] = 10 * SECOND
+"""A removal has stalled if its leader has applied no entry of it for this long."""
 
 
 @final
 class ReferenceJudge:
-    """Judges the streams that one server leads."""
+    """Judges the streams that one server leads. It is the ``Witness`` of the server's current process."""
 
     def __init__(self, auditor: Auditor, disk: SimDisk) -> None:
         self._history = auditor.history
         self._auditor = auditor
         self._disk = disk
-        self._entries = 0
-        self._judged = 0
-        self._replays: dict[str, tuple[int, Replay | None]] = {}
-        """The model of each group, with the ``id`` of its replica. A reference to that would look like a leak."""
+        self._totals: defaultdict[str, Totals] = defaultdict(Totals)
+        self._terms: dict[str, Term] = {}
+        self._removed_together: defaultdict[str, list[list[Seq]]] = defaultdict(list)
+        """The messages that each long entry has removed, for the streams that have no other replica to compare."""
+        self._stalled: set[str] = set()
+        self._broker: Broker
+        self._responses: ResponseJudge
 
     def watch(self, broker: Broker) -> None:
         """Follow the server's new process."""
-        self._replays = {}
-        broker.engine.on_entry_applied = partial(self._follow_entry, broker)
+        for term in self._terms.values():
+            if term.replay is not None and term.started is not None:  # The server has stopped in the middle of it.
+                with suppress(UnmodelledError, *_READ_ERRORS):
+                    term.replay.apply(term.started)
+                    self._removed_together[term.group].append(term.replay.removed)
+        self._broker, self._terms, self._stalled = broker, {}, set()
+        self._responses = ResponseJudge(broker, self._disk, self._find_term, self._record_differences)
+        broker.engine.on_entry_applied, broker.engine.router.witness = self._follow_entry, self
         self.start_models(broker)
 
     def start_models(self, broker: Broker) -> None:
-        """Give a model to each stream whose leadership the server has just taken, before it applies an entry."""
+        """After each turn, give a model to each stream whose leadership the server has just taken."""
+        now, self._stalled = self._history.now, set()
         for streams in () if broker.jetstream is None else broker.jetstream.streams.values():
             for host in streams.hosts.values():
-                if host.leading and host.assignment.group not in self._replays and not host.pause.is_on:
-                    self._start_model(host.assignment.group, host.replica)
+                term = self._terms.get(host.assignment.group)
+                if term is None and not host.leading:
+                    continue
+                if term is None or term.replay is None or not host.leading:
+                    term = self._find_term(host)
+                if term is None:
+                    continue
+                if term.removals.is_taking_over:
+                    term.removals.note_takeover(host)
+                if not host.replica.begun or not term.removed_at:
+                    term.removed_at = now
+                elif now - term.removed_at > _STALLED:
+                    self._stalled.add(term.group)
 
     def record_totals(self) -> None:
-        """Record how much of the server's work was judged."""
-        if self._entries:
-            self._history.add(EntriesJudged(self._history.now, self._disk.server, self._entries, self._judged))
+        """Record how much of the server's work was judged, and each removal that it has left unfinished."""
+        for group in sorted(self._stalled & self._terms.keys()):
+            self._terms[group].record([("removal at the end", "an unfinished one", "all or nothing")])
+        for stream, each in self._totals.items():
+            counts = each.entries, each.entries - each.skipped.total(), stream, dict(each.skipped), dict(each.responses)
+            self._history.add(EntriesJudged(self._history.now, self._disk.server, *counts))
 
-    def _can_judge(self, replica: Replica) -> bool:
+    def _record_differences(self, group: str, index: int, compared: Iterable[Compared]) -> bool:
+        """Record the values that differ, and return whether there are any."""
+        wrong = [each for each in compared if each[1] != each[2]]
+        for name, here, there in wrong:
+            self._auditor.record_differences(self._disk.server, group, index, {name: here}, REFERENCE, {name: there})
+        return bool(wrong)
+
+    # -- models ---------------------------------------------------------------------------------------------------
+
+    def _find_host(self, group: str) -> StreamHost | None:
+        return None if self._broker.jetstream is None else self._broker.jetstream.local_replica_for_group(group)
+
+    def _find_term(self, host: StreamHost | None, *, may_start: bool = True) -> Term | None:
+        """Return the term of a stream that this server leads. Start its model, unless the replica is half changed."""
+        if host is None:
+            return None
+        group = host.assignment.group
+        if not host.leading:
+            self._terms.pop(group, None)
+            return None
+        term = self._terms.get(group)
+        if term is None or term.replica != id(host.replica):
+            term = self._terms[group] = Term(host, self._totals[host.name], self._record_differences)
+            self._responses.requests.batches.clear()
+        if term.replay is None and not term.obstacle and may_start and not (host.pause.is_on and host.pause.applies):
+            self._start_model(term, host)
+            term.record(self._compare_interrupted_entries(term, host))
+        return term
+
+    def _start_model(self, term: Term, host: StreamHost) -> None:
+        term.replay, term.obstacle = None, ""
+        if len(host.replica.stream.store) > MESSAGES_MAX:
+            term.obstacle = f"more than {MESSAGES_MAX:,} messages"
         # The judge reads messages, which must not use up the reads that a fault allows.
-        return self._disk.is_healthy and self._disk.reads_left < 0 and len(replica.stream.store) <= MESSAGES_MAX
+        elif self._disk.reads_left >= 0 and len(host.replica.stream.store):
+            term.obstacle = "a disk that fails reads"
+        else:
+            try:
+                term.replay = Replay(host.replica)
+            except UnmodelledError as error:
+                term.obstacle = str(error)
+            except _READ_ERRORS:
+                term.obstacle = _UNREADABLE
 
-    def _start_model(self, group: str, replica: Replica) -> None:
-        self._replays[group] = id(replica), None
-        with suppress(UnmodelledError, LostBodyError, UnreadableMessage):
-            self._replays[group] = id(replica), Replay(replica) if self._can_judge(replica) else None
-
-    def _follow_entry(self, broker: Broker, change: Change) -> None:
-        group, replica = change.assignment.group, change.replica
-        host = None if broker.jetstream is None else broker.jetstream.local_replica_for_group(group)
-        if host is None or not host.leading:
-            self._replays.pop(group, None)
+    def _compare_interrupted_entries(self, term: Term, host: StreamHost) -> Iterator[Compared]:
+        """Yield each entry that has happened in part. Forget those that a power failure has undone."""
+        removals = self._removed_together.pop(term.group, [])
+        if term.replay is None or len(host.assignment.peers) > 1 or not can_read(self._disk):
             return
-        self._entries += 1
-        known, replay = self._replays.get(group, (0, None))
-        if known != id(replica) or replay is None:
-            if known != id(replica) or change.position % _EVERY == 0:
-                self._start_model(group, replica)
-        elif not self._can_judge(replica) or not self._judge_entry(replay, change):
-            self._start_model(group, replica)
+        held, last_seq = {each.seq for each in term.replay.stream.messages}, term.replay.stream.last_seq
+        for seqs in removals:
+            gone, left = [seq for seq in seqs if seq not in held and seq <= last_seq], held.intersection(seqs)
+            if gone and left:
+                yield "entry before a restart", f"removed {gone}, but not {sorted(left)}", "all or nothing"
+            elif gone:
+                self._removed_together[term.group].append(seqs)
 
-    def _judge_entry(self, replay: Replay, change: Change) -> bool:
+    # -- entries --------------------------------------------------------------------------------------------------
+
+    def on_entry_proposed(self, group: str, entry: GroupEntry) -> None:
+        """Note when a removal or an expiry check begins."""
+        if not isinstance(entry, ForConsumer) and (host := self._find_host(group)) is not None:
+            term = self._find_term(host)
+            if term is not None and term.replay is not None:
+                term.removals.note_proposal(host, term.replay.stream, entry)
+
+    def on_long_entry_started(self, group: str, entry: GroupEntry) -> None:
+        """Note an entry that a stop may interrupt."""
+        if group in self._terms:
+            self._terms[group].started = entry
+
+    def _follow_entry(self, change: Change) -> None:
+        host = self._find_host(change.assignment.group)
+        term = self._find_term(host, may_start=False)
+        if host is None or term is None:
+            self._removed_together.pop(change.assignment.group, None)
+            return
+        term.totals.entries += 1
+        was_long, term.started = term.started is not None, None
+        term.note_entry(change)
+        if change.removed:
+            term.removed_at = self._history.now
+        if isinstance(change.entry, Adopt):
+            self._responses.requests.batches.clear()
+        if term.replay is None:
+            term.totals.skipped[term.obstacle or "a new leader"] += 1
+            term.removals = LongRemovals(host, has_missed_entries=True)
+            if not term.obstacle or change.position % _RETRY == 0:
+                self._start_model(term, host)
+        elif not self._judge_entry(term, term.replay, host, change) or len(change.replica.stream.store) > MESSAGES_MAX:
+            self._start_model(term, host)
+        elif was_long and len(term.replay.removed) > 1:
+            self._removed_together[term.group].append(term.replay.removed)
+
+    def _judge_entry(self, term: Term, replay: Replay, host: StreamHost, change: Change) -> bool:
         """Record any differences. Return whether the model still has the state of the replica."""
         if isinstance(change.outcome, Unexpected):  # The copy was out of order, and changed nothing.
             return True
+        entry, stream = change.entry, replay.stream
+        if isinstance(entry, CreateConsumer) and entry.name not in replay.consumers:
+            term.totals.responses[START] += 1
+        for delivery in change.outcome.deliveries if isinstance(change.outcome, Applied) else ():
+            term.record(term.removals.judge_read(stream, delivery.seq))
         try:
-            results = replay.apply(change.entry)
-        except UnmodelledError:
-            return False
-        self._judged += 1
-        wrong = [each for each in _list_compared_values(change, replay, results) if each[1] != each[2]]
-        for field, here, there in wrong:
-            group, index = change.assignment.group, change.position
-            self._auditor.record_differences(self._disk.server, group, index, {field: here}, REFERENCE, {field: there})
-        return not wrong
+            is_equal = not term.record(compare_entry(change, replay))
+        except UnmodelledError as error:
+            term.totals.skipped[str(error)] += 1
+            is_equal = False
+        except _READ_ERRORS:
+            term.totals.skipped[_UNREADABLE] += 1
+            is_equal = False
+        term.record(term.removals.judge_entry(host, stream, change, replay.removed))
+        return is_equal
 
+    # -- requests -------------------------------------------------------------------------------------------------
 
-def _list_compared_values(
-    change: Change, replay: Replay, results: list[object]
-) -> Iterator[tuple[str, object, object]]:
-    entry, store, stream = change.entry, change.replica.stream.store, replay.stream
-    inner = entry.entry if isinstance(entry, ForConsumer) else entry
-    kind, repeats = type(inner).__name__, inner.repeats or () if isinstance(inner, Deliver) else ()
-    yield f"result of {kind}", tuple(_list_results(change.outcome, repeats)), tuple(results)
-    if not change.emptied:
-        yield f"messages that {kind} removed", sorted(each.seq for each in change.removed), sorted(set(replay.removed))
-    yield f"sequences after {kind}", (store.first_seq, store.last_seq), (stream.first_seq, stream.last_seq)
-    yield f"number of messages after {kind}", len(store), len(stream.messages)
-    names = [entry.name] if isinstance(entry, ForConsumer) else []
-    if change.position % _EVERY == 0 or not isinstance(entry, Publish | Publishes | ForConsumer):
-        names = [*change.replica.consumers | replay.consumers]
-    if change.position % _EVERY_FOR_BYTES == 0 or len(store) < _EVERY:
-        yield "bytes", store.bytes, stream.total_bytes()
-    for name in names:
-        here, there = (
-            _describe_consumer(change.replica.consumers.get(name)),
-            _describe_model(replay.consumers.get(name)),
-        )
-        for field in here or there:
-            yield f"{field} of {name} after {kind}", here.get(field), there.get(field)
+    def on_stream_counted(self, group: str) -> None:
+        """Judge a count of a stream's messages. A follower may lag anyway, so only a leader is judged."""
+        host = self._find_host(group)
+        term = self._find_term(host, may_start=False)
+        if host is not None and term is not None and term.replay is not None:
+            term.record(term.removals.judge_count(term.replay.stream))
+            if host.replica.begun and host.log.leads():
+                term.record([("count during a removal", "an unfinished one", "all or nothing")])
 
+    def on_request(self, message: Message) -> None:
+        """Remember a request until its response."""
+        self._responses.requests.add(message, self._broker.engine.now)
 
-def _list_results(outcome: GroupOutcome, repeats: Container[int] = ()) -> list[object]:
-    """Return the results in the form of ``Replay.apply``, which leaves out the repeated deliveries."""
-    match outcome:
-        case Stored():
-            return [describe_message(outcome.message.seq, outcome.message.subject, outcome.message.body)]
-        case PublishOutcomes():
-            return [result for each in outcome.outcomes for result in _list_results(each)]
-        case BatchStored():
-            return [result for each in outcome.messages for result in _list_results(each)]
-        case Removed():
-            return [result for each in outcome.markers for result in _list_results(each)]
-        case Duplicate():
-            return [f"a duplicate of {outcome.seq}"]
-        case Refused():
-            return [describe_refusal(outcome.error.code)]
-        case Applied():
-            new = [each for each in outcome.deliveries if each.seq not in repeats]
-            return [(each.seq, each.consumer_seq, each.deliveries, each.pending) for each in new]
-        case _:
-            return []
-
-
-def _describe_consumer(consumer: Consumer | None) -> Facts:
-    if consumer is None:
-        return {}
-    queued, delivered, floor = set(consumer.pending.iter_redelivery_queue()), consumer.delivered, consumer.ack_floor
-    timed = () if consumer.config.ack_policy is AckPolicy.FLOW_CONTROL else consumer.pending.items()
-    return {
-        "last delivery": (delivered.consumer_seq, delivered.stream_seq),
-        "ack floor": (floor.consumer_seq, floor.stream_seq),
-        "num_pending": consumer.num_pending,
-        "delivery counts": {seq: consumer.deliveries.get(seq, 1) for seq in consumer.pending.seqs()},
-        "ack deadlines": {seq: each.deadline for seq, each in timed if seq not in queued},
-        "messages at max_deliver": set(consumer.exhausted),
-        "unconfirmed deliveries": set(consumer.unconfirmed),
-    }
-
-
-def _describe_model(consumer: ModelConsumer | None) -> Facts:
-    if consumer is None:
-        return {}
-    return {
-        "last delivery": tuple(consumer.delivered),
-        "ack floor": tuple(consumer.ack_floor),
-        "num_pending": len(consumer.undelivered()),
-        "delivery counts": {seq: each.num_delivered for seq, each in consumer.ack_pending.items()},
-        "ack deadlines": consumer.timers(),
-        "messages at max_deliver": consumer.exhausted.copy(),
-        "unconfirmed deliveries": set(consumer.unconfirmed),
-    }
+    def on_response(self, account: str, message: Message) -> None:
+        """Judge a delivery, a refusal, or the response to a read."""
+        self._responses.judge_response(account, message)

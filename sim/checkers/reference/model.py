@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
-from typing import final
+from bisect import bisect_left
+from typing import Final, TypeAlias, final
 
 from refjs.reference.config import ConsumerConfig, StreamConfig
 from refjs.reference.consumer import Consumer
 from refjs.reference.message import Message
 from refjs.reference.stream import Stream
 
+Compared: TypeAlias = tuple[str, object, object]
+"""The name of a value, what the server has, and what the reference has."""
+
+STREAM_INFO: Final = "stream info"
+CONSUMER_INFO: Final = "consumer info"
+NUM_PENDING: Final = "num_pending sent"
+START: Final = "start of consumer"
+GET: Final = "get"
+REFUSAL: Final = "refusal"
+"""The kinds of response. The name of each compared value starts with its kind."""
+
 
 class UnmodelledError(Exception):
-    """The reference has no rule for an entry or a state, so the model must start again from the replica."""
+    """The reference has no rule for an entry, a state or a request. The text names it."""
 
 
 @final
@@ -23,6 +35,11 @@ class ModelStream(Stream):
         self.removed: list[int] = []
         """The sequences that were removed since the replay last emptied this list."""
         self.used_ids: set[str] = set()
+
+    def find(self, seq: int) -> Message | None:
+        """Return the message with this sequence, if it is stored."""
+        at = bisect_left(self.messages, seq, key=lambda message: message.seq)
+        return next((message for message in self.messages[at : at + 1] if message.seq == seq), None)
 
     def remove(self, selected: list[Message]) -> int:
         self.removed += [message.seq for message in selected]

@@ -43,8 +43,9 @@ from refjs.core.stream.entries import (
     TrimRange,
 )
 from refjs.core.types.plain import decode_consumer_config, decode_stream_config
-from refjs.reference import retention, schedules
+from refjs.reference import counters, retention, schedules
 from refjs.reference.atomic_batch import check_commit
+from refjs.reference.config import StreamConfig
 from refjs.reference.consumer import Consumer
 from refjs.reference.errors import ApiError
 from refjs.reference.message import Message
@@ -56,11 +57,11 @@ from sim.checkers.reference.conversion import (
     convert_replica,
     convert_stream_config,
 )
-from sim.checkers.reference.model import ModelConsumer, UnmodelledError
+from sim.checkers.reference.model import ModelConsumer, ModelStream, UnmodelledError
 
 _Step: TypeAlias = PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer | RemoveUnneeded
 _Change: TypeAlias = (
-    Fire | Expire | PassOver | Adopt | Configure | CreateConsumer | DeleteConsumer | BeginRemoval | _Step
+    Fire | Expire | MessageLost | PassOver | Adopt | Configure | CreateConsumer | DeleteConsumer | BeginRemoval | _Step
 )
 
 
@@ -82,7 +83,7 @@ class Replay:
         self.stream, self.consumers = convert_replica(replica)
         self.removed: list[int] = []
         """The sequences that the latest entry has removed."""
-        self._revision = replica.revision
+        self._revision, self._is_restoring = replica.revision, replica.restoring
 
     def apply(self, entry: GroupEntry) -> list[object]:
         """Return the entry's results: stored messages, deliveries, duplicates and refusals. Each is one element."""
@@ -106,8 +107,8 @@ class Replay:
                 return self._copy(entry)
             case Purge() | DeleteMessage():
                 return self._remove_on_request(entry)
-            case RestorePart() | MessageLost():
-                raise UnmodelledError("messages from outside the log")
+            case RestorePart():
+                return self._restore(entry)
             case _:
                 self._change_state(entry)
                 return self._notify_consumers()
@@ -118,6 +119,8 @@ class Replay:
                 self._fire_schedule(entry)
             case Expire():
                 self.stream.expire(entry.timestamp)
+            case MessageLost():
+                self._lose_message(entry.seq)
             case PassOver():
                 self.stream.skip_to(entry.seq)
             case Adopt() | Configure():
@@ -169,16 +172,39 @@ class Replay:
     def _copy(self, entry: Copied) -> list[object]:
         """Store the next message of an origin. The checker of P12 judges which message that is."""
         stream, message = self.stream, self._convert(entry.message)
-        if stream.config.allow_msg_counter:
-            raise UnmodelledError("a copied counter")
         if entry.key == MIRROR and entry.seq <= stream.last_seq:
             return []
         if entry.key != MIRROR and (seq := stream.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp)):
             return [f"a duplicate of {seq}"]
         if self._has_interest(message) and (error := stream.check_size(message) or stream.check_discard_new(message)):
             return [describe_refusal(error.err_code)]
+        if stream.config.allow_msg_counter:
+            last = stream.find_last(message.subject)
+            if error := counters.check_missing(stream.config, message) or counters.check_total(stream.config, last):
+                return [describe_refusal(error.err_code)]
+            origin = message.header("Nats-Stream-Source").split(" ")  # STR-SRC-003
+            try:
+                message = counters.add_sourced(message, last, origin[0], origin[4])
+            except (LookupError, ValueError, TypeError) as cause:
+                raise UnmodelledError("an increment from a stream without counters") from cause
         stream.skip_to(entry.seq - 1 if entry.key == MIRROR else 0)
         return self._store(message)
+
+    def _restore(self, entry: RestorePart) -> list[object]:
+        """Add the messages of a backup, which no limit checks. The creation of the stream follows."""
+        stream = self.stream
+        if entry.consumers or stream.config.first_seq:
+            raise UnmodelledError("a backup with consumers or with first_seq")
+        stream.messages = [*stream.messages, *(convert_message(each.seq, each.ts, each) for each in entry.messages)]
+        stream.skip_to(max([entry.last_seq, *(each.seq for each in entry.messages)]))
+        stream.is_new, self._is_restoring = False, entry.more
+        stream.last_msg_id = stream.messages[-1].header("Nats-Msg-Id") if stream.messages else ""
+        return []
+
+    def _lose_message(self, seq: int) -> None:
+        if self.stream.config.allow_msg_counter:
+            raise UnmodelledError("a lost total")
+        self.stream.remove([each for each in self.stream.messages if each.seq == seq])
 
     def _notify_consumers(self) -> list[object]:
         """Tell the consumers of the latest changes to the stream, and return the messages that it has stored."""
@@ -214,7 +240,7 @@ class Replay:
         return []
 
     def _remove_in_range(self, step: _Step) -> None:
-        """Apply one step of a long removal. ``online.stepped_removals`` judges the leader's choice of the range."""
+        """Apply one step of a long removal. ``long_removals`` judges what clients see between the steps."""
         stream = self.stream
         inside = [each for each in stream.messages if step.start <= each.seq < step.end]
         match step:
@@ -233,10 +259,21 @@ class Replay:
                 wanted = [m for m in inside if not consumers or any(c.config.accepts(m.subject) for c in consumers)]
                 retention.remove_unneeded(stream, consumers, wanted)
 
+    def _create_stream(self, config: StreamConfig) -> None:
+        stream = self.stream
+        if self._is_restoring:
+            raise UnmodelledError("an interrupted restore")
+        if stream.is_new or (stream.config.first_seq and stream.last_seq < stream.config.first_seq):
+            self.stream = ModelStream(config)
+        else:  # It has the messages of a backup.
+            stream.config = config
+            stream.recover()
+            stream.used_ids = {each.header("Nats-Msg-Id") for each in stream.recent}
+
     def _update_stream(self, entry: Adopt | Configure) -> None:
         if isinstance(entry, Adopt):
             if not self._revision:
-                raise UnmodelledError("the creation of the stream")
+                self._create_stream(convert_stream_config(decode_stream_config(entry.config)))
             if entry.revision <= self._revision:
                 return
             self._revision = entry.revision

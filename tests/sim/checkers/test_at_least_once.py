@@ -72,15 +72,6 @@ def test_very_last_delivery_is_excused_only_by_a_crash_and_the_final_count() -> 
     assert breaks(verdict("C4", *begun, two, END), Kind.LIVENESS, "v1", "never deliv")
 
 
-def test_message_exhausted_by_a_lost_delivery_is_not_pending() -> None:
-    """C5 does not count a message whose last delivery was lost, but counts one that has deliveries left."""
-    terms = ConsumerTerms(ack_wait=SECOND, max_deliver=2, max_ack_pending=1)
-    begun = *created(CONSUMER, terms=terms), *THREE, got(1, 11, number=1), answered(2, 30)
-
-    assert verdict("C5", *begun, got(2, 20, number=3), END).ok
-    assert breaks(verdict("C5", *begun, got(2, 20, number=2), END), Kind.SAFETY, "max_ack_pending of 1")
-
-
 def test_interest_stream_owes_earlier_messages_only_if_still_stored() -> None:
     """A message from before the consumer's creation is due only if it is still stored. A later one is always due."""
     there = created("S", terms=StreamTerms(retention="interest")), created(CONSUMER, at=6, terms=ConsumerTerms())

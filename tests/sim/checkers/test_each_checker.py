@@ -16,7 +16,6 @@ from sim.histories.records import (
     Acked,
     Action,
     Completed,
-    ConsumerInfoSeen,
     ConsumerTerms,
     Copies,
     CutBack,
@@ -136,17 +135,10 @@ def told(messages: int, at: int, terms: StreamTerms | None = None) -> StreamInfo
     return StreamInfoSeen(at + 1, "i1", "S", at, "n1", first, messages, messages, 10, terms=terms)
 
 
-def stands(at: int, *, unanswered: int, floor: int) -> ConsumerInfoSeen:
-    """The info that ``n1`` reports for a consumer that has made one delivery."""
-    return ConsumerInfoSeen(at + 1, "i1", CONSUMER, at, "n1", 1, 1, floor, 0, unanswered)
-
-
 QUEUE: Final = created("S", terms=StreamTerms(retention="workqueue"))
 INTEREST: Final = [*created("S", terms=StreamTerms(retention="interest")), *created(CONSUMER, operation=901)]
-NEW: Final = ConsumerTerms(deliver_policy="new")
 SILENT: Final = created(CONSUMER, terms=ConsumerTerms(ack_policy="none", ordered=True))
 SMALL: Final = StreamTerms(max_msgs=5)
-TWO: Final = [*acked(1, 1, 0, 1), *acked(2, 2, 2, 3)]
 TAGGED: Final = created("S", terms=StreamTerms(num_replicas=2, tags=("ssd",)))
 WAITED: Final = [
     *created(CONSUMER, terms=ConsumerTerms(ack_wait=SECOND)),
@@ -160,6 +152,13 @@ LED_BY_N1: Final = (
     Logged(2, "n1", "g", 1, 1, 1, committed=True, voters=("n1", "n2")),
     led(3, "n1", 1, mark=Mark.DEPOSED),
 )
+
+
+def differs(field: str) -> Unequal:
+    """Return the record of a value that differs from the reference's."""
+    return Unequal(1, "n1", "g", 5, field, "3", "2", "the reference")
+
+
 CASES: Final = (
     Case(
         "P1",
@@ -216,12 +215,7 @@ CASES: Final = (
     Case(
         "P13", [given(1, 5, stored=3), given(2, 6, stored=3)], [given(1, 5, stored=3), given(2, 6, stored=2)], ("v2",)
     ),
-    Case(
-        "P14",
-        [TWO, told(2, 5)],
-        [TWO, told(1, 5)],
-        ("stream S by i1", "a message count of 2", "n1 reported 1"),
-    ),
+    Case("P14", [told(2, 5)], [told(2, 5), differs("stream info field messages")], ("field messages", "n1 had 3")),
     Case(
         "P15",
         [led(0, "n1", 1, group="G/S-1"), published(1, 1, 2, subject="a"), read(5, 1)],
@@ -278,9 +272,9 @@ CASES: Final = (
     ),
     Case(
         "C8",
-        [acked(1, 1, 0, 1), created(CONSUMER, at=5, terms=NEW), acked(2, 2, 8, 9), got(2, 10, number=1)],
-        [acked(1, 1, 0, 1), created(CONSUMER, at=5, terms=NEW), acked(2, 2, 8, 9), got(1, 10, number=1)],
-        ("deliver policy new", "started with sequence 1", "at least 2"),
+        [differs("ack floor of c")],
+        [differs("start of consumer c, num_pending")],
+        ("start of consumer c, num_pending", "2 as in the reference", "n1 had 3"),
     ),
     Case(
         "C9",
@@ -290,21 +284,9 @@ CASES: Final = (
     ),
     Case(
         "C10",
-        [
-            created(CONSUMER),
-            acked(1, 1, 0, 1),
-            acked(2, 2, 2, 3),
-            Pulled(4, "c1", CONSUMER, 1, 1),
-            given(1, 5, pending=1),
-        ],
-        [
-            created(CONSUMER),
-            acked(1, 1, 0, 1),
-            acked(2, 2, 2, 3),
-            Pulled(4, "c1", CONSUMER, 1, 1),
-            given(1, 5, pending=0),
-        ],
-        ("delivery of v1", "expected num_pending 1", "had num_pending 0"),
+        [differs("ack floor of c")],
+        [differs("num_pending sent in the info of c")],
+        ("num_pending sent in the info of c", "2 as in the reference", "n1 had 3"),
     ),
     Case(
         "C11",
@@ -314,9 +296,9 @@ CASES: Final = (
     ),
     Case(
         "C12",
-        [created(CONSUMER, terms=ConsumerTerms()), given(1, 5), done(1, 6), stands(9, unanswered=0, floor=1)],
-        [created(CONSUMER, terms=ConsumerTerms()), given(1, 5), done(1, 6), stands(9, unanswered=1, floor=1)],
-        ("by i1", "expected num_ack_pending 0", "n1 reported 1"),
+        [differs("ack floor of c")],
+        [differs("consumer info field num_ack_pending of c")],
+        ("consumer info field num_ack_pending of c", "2 as in the reference", "n1 had 3"),
     ),
     Case(
         "C13",

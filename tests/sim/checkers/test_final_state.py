@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from sim.checkers.verdict import Kind
 from sim.histories.records import (
-    Acked,
     Action,
     Completed,
-    ConsumerInfoSeen,
     ConsumerTerms,
-    Invoked,
     Mark,
     Marked,
     Outcome,
@@ -21,8 +18,7 @@ from sim.histories.records import (
     StreamTerms,
     VectorPlayed,
 )
-from tests.sim.checkers.test_each_checker import done
-from tests.sim.histories import CONSUMER, SECOND, acked, breaks, created, got, holds, led, published, quiet, verdict
+from tests.sim.histories import CONSUMER, SECOND, acked, breaks, created, got, holds, published, quiet, verdict
 
 FIVE = [each for seq in range(1, 6) for each in published(seq, seq, 2 * seq, subject="a" if seq % 2 else "b")]
 """Five messages. The odd ones are on ``a``, and the even ones on ``b``."""
@@ -114,33 +110,6 @@ def test_message_kept_beyond_max_age_is_flagged() -> None:
     )
 
 
-def test_ack_floor_or_ack_pending_that_is_too_low_is_flagged() -> None:
-    """An ack floor that lags behind confirmed acks is flagged, and so is a delivery that is given up too early."""
-    begun = [*created(CONSUMER, terms=ConsumerTerms(max_deliver=3)), got(1, 5, number=1), got(2, 6, number=2)]
-    stands = {name: (2, 2, floor, 0, open_) for name, floor, open_ in (("good", 1, 1), ("low", 0, 1), ("gone", 1, 0))}
-    reported = {name: ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", *position) for name, position in stands.items()}
-
-    assert verdict("C12", *begun, *done(1, 7), reported["good"]).ok
-    assert breaks(verdict("C12", *begun, *done(1, 7), reported["low"]), Kind.SAFETY, "reported 0", "at least 1")
-    assert breaks(verdict("C12", *begun, *done(1, 7), reported["gone"]), Kind.SAFETY, "num_ack_pending 1", "reported 0")
-
-
-def test_late_ack_after_max_deliver_keeps_ack_floor() -> None:
-    """A late ack need not move the floor, because the message has had its last delivery and was given up."""
-    terms = ConsumerTerms(max_deliver=2, ack_wait=5 * SECOND)
-    begun = [*created(CONSUMER, terms=terms), got(1, 5, number=1), got(2, 6, number=2), *done(2, 7)]
-    again = got(1, 5 * SECOND, number=3, delivery=2)
-    refused, clock = Acked(6 * SECOND, "c1", CONSUMER, 1, "nak"), Marked(8, Mark.STRUCK, "n1", detail="clock set")
-    in_time, late = done(1, 7 * SECOND), done(1, 12 * SECOND)
-    reported = {last: ConsumerInfoSeen(20 * SECOND, "i1", CONSUMER, 19 * SECOND, "n1", 2, last) for last in (2, 3)}
-
-    assert verdict("C12", *begun, again, *late, reported[3]).ok
-    assert verdict("C12", *begun, again, refused, *in_time, reported[3]).ok
-    assert verdict("C12", *begun, clock, again, *in_time, reported[3]).ok
-    assert breaks(verdict("C12", *begun, again, *in_time, reported[3]), Kind.SAFETY, "reported 0", "at least 2")
-    assert breaks(verdict("C12", *begun, *late, reported[2]), Kind.SAFETY, "reported 0", "at least 2")
-
-
 def test_delivery_beyond_max_deliver_is_flagged() -> None:
     """A delivery after the last one that ``max_deliver`` allows violates C5."""
     terms = created(CONSUMER, terms=ConsumerTerms(max_deliver=2))
@@ -150,66 +119,12 @@ def test_delivery_beyond_max_deliver_is_flagged() -> None:
     assert breaks(verdict("C5", *terms, again, got(1, 12, number=3, delivery=3)), Kind.SAFETY, "v1", "max_deliver 2")
 
 
-def test_max_msgs_refusal_by_a_stream_that_is_not_full_is_flagged() -> None:
-    """A refusal for too many messages is accepted only if the stream can have been full."""
-    refused: list[Record] = [
-        Invoked(30, "p1", 9, "S", "v9"),
-        Completed(31, "p1", 9, Outcome.FAIL, error="maximum messages exceeded"),
-    ]
-    full, large = (created("S", terms=StreamTerms(max_msgs=most, discard="new")) for most in (5, 6))
-
-    assert verdict("P14", *full, *FIVE, *refused).ok
-    assert breaks(verdict("P14", *large, *FIVE, *refused), Kind.SAFETY, "v9", "max_msgs of 6", "had at most 5")
-
-
-def test_duplicate_ack_after_the_window_is_flagged() -> None:
-    """A publish with the ID of a message that is older than the duplicate window is not a duplicate."""
-    terms = created("S", terms=StreamTerms(duplicate_window=SECOND))
-    first = acked(1, 1, 0, 1, message_id="a")
-
-    assert verdict("P6", *terms, *first, *acked(2, 1, SECOND, SECOND + 1, message_id="a", duplicate=True)).ok
-    late = acked(2, 1, 4 * SECOND, 4 * SECOND + 1, message_id="a", duplicate=True)
-    assert breaks(verdict("P6", *terms, *first, *late), Kind.SAFETY, "as a duplicate", "window of publish a")
-
-
-def test_interest_stream_keeping_an_unwanted_message_is_flagged() -> None:
-    """A message from before the first consumer, or outside its filter, must not be stored."""
-    stream = created("S", terms=StreamTerms(retention="interest"))
-    consumer = created(CONSUMER, at=5, terms=ConsumerTerms(filter_subject="b"))
-    last = published(9, 6, 30, subject="b")
-
-    assert verdict("W2", *stream, *consumer, *FIVE, *last, holds("n1", (4, "v4"), (6, "v9"))).ok
-    early = verdict("W2", *stream, *consumer, *FIVE, *last, holds("n1", (1, "v1"), (4, "v4"), (6, "v9")))
-    assert breaks(early, Kind.SAFETY, "v1", "n1 held it", "no consumer of S was interested")
-
-
-def test_replaced_leader_may_report_stale_consumer_info() -> None:
-    """A replaced leader's info may be as old as its leadership, even if its successor is down."""
-    begun = [*created(CONSUMER, terms=ConsumerTerms()), led(2, "n1", 1, group="G/S-1"), got(1, 5, number=1)]
-    late = [*done(1, 7), ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", 1, 1, 0, 0, 1)]
-    overtaken = [led(6, "n2", 2, group="G/S-1"), Marked(9, Mark.POWER_FAILED, "n2")]
-
-    assert not verdict("C12", *begun, *late).ok
-    assert verdict("C12", *begun, overtaken[0], *late[:2], overtaken[1], late[2]).ok
-
-
 def test_no_delivery_is_required_without_a_waiting_pull() -> None:
     """A client whose last pull was filled is still working, so later messages can wait for its next pull."""
     begun = [*created(CONSUMER), *acked(1, 1, 0, 1), *acked(2, 2, 2, 3), got(1, 5, pull=1), *quiet(10, 60 * SECOND)]
 
     assert verdict("C4", *begun, Pulled(4, "c1", CONSUMER, 1, 1)).ok
     assert breaks(verdict("C4", *begun, Pulled(4, "c1", CONSUMER, 1, 2)), Kind.LIVENESS, "v2", "never delivered")
-
-
-def test_retried_publish_may_count_twice_in_num_pending() -> None:
-    """A publish whose first ack was lost for longer than the duplicate window counts once for each attempt."""
-    begun = [*created(CONSUMER), *published(1, 1, 5), Invoked(7, "p1", 2, "S", "v2")]
-    reported = ConsumerInfoSeen(20, "i1", CONSUMER, 15, "n1", 1, 1, 1, 2)
-
-    assert verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3, attempts=2), reported).ok
-    assert breaks(
-        verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3), reported), Kind.SAFETY, "num_pending", "reported 2"
-    )
 
 
 def test_vector_failures_are_ignored_after_clock_faults() -> None:

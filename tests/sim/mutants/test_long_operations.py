@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from sim.histories.records import Failed
+from sim.histories.records import Unequal
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from tools.mutants.patch import Patch, apply_mutants, mutant_from_patch
@@ -20,19 +20,15 @@ EARLY_CHECKPOINT = Patch(
 
 
 def find_failure(name: str, seed: int) -> str:
-    """Return the text of the assertions that fail in one run of a scenario."""
-    return " ".join(
-        text
-        for each in run(replace(SCENARIOS[name], draw_sizes=None), seed).history.of(Failed)
-        for text in each.findings
-    )
+    """Return the differences from the reference in one run of a scenario."""
+    return " ".join(each.here for each in run(replace(SCENARIOS[name], draw_sizes=None), seed).history.of(Unequal))
 
 
 @pytest.mark.parametrize(
     ("name", "patch", "says", "first"),
     [
-        ("long_operations", NO_RESUMPTION, "but is unfinished", 1),
-        ("long_operations_standalone", NO_RESUMPTION, "but is unfinished", 1),
+        ("long_operations", NO_RESUMPTION, "an unfinished one", 1),
+        ("long_operations_standalone", NO_RESUMPTION, "an unfinished one", 1),
         ("long_operations_standalone", EARLY_CHECKPOINT, "but not", 13),
     ],
     ids=["cluster", "standalone", "paused entry"],
