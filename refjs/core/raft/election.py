@@ -81,6 +81,9 @@ def on_request_vote(state: State, request: RequestVote) -> None:
         if state.hard_state.vote != request.source:
             state.set_hard_state(HardState(state.term, request.source, state.hard_state.fence))
         state.reset_election()
+    # Two pre-candidates that support each other would split the real vote, so the one with the greater ID withdraws.
+    if granted and state.role is Role.PRE_CANDIDATE and request.pre and request.source < state.config.me:
+        state.follow(state.term, NOBODY)
     # A rejection carries this server's term, so that a candidate with a stale term can update its own.
     term = request.term if granted else state.term
     is_doubtful = _may_have_lost_data(state) or (

@@ -471,3 +471,17 @@ def test_campaign_now_overrides_the_election_timeout() -> None:
     net = Net()
     net.rafts[B].campaign_now(5)
     assert net.rafts[B].next_deadline() == 5
+
+
+@pytest.mark.req("CLU-MET-004")
+def test_two_followers_that_campaign_at_once_elect_one_of_them() -> None:
+    """Their pre-vote requests cross, and both are granted. A split vote would cost another election timeout."""
+    net = Net()
+    net.run(9 * SECOND)
+    former = net.leader()
+    first, second = (raft for raft in net.rafts.values() if raft is not former)
+    for raft in (first, second):
+        raft.lose(former.me, net.now)
+        net.fire(raft.me)
+    net.settle(down=former.me)
+    assert (first.role, second.role, second.leader) == (Role.LEADER, Role.FOLLOWER, first.me)

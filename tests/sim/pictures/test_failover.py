@@ -33,11 +33,14 @@ def test_failover_is_faster_when_routes_close_than_on_timeout() -> None:
     """Servers that see the leader's routes close hold an election at once. Otherwise, they wait for a timeout."""
     plan = Plan(25_000, 45_000, (Kill(15_000, 5_000),), (AddStream(0),))
 
-    def took(setup: Setup) -> list[int]:
-        outcome = run(SCENARIOS["leader_crash"], 1, Plan(plan.heal_ms, plan.end_ms, plan.faults, plan.clients, setup))
+    def took(setup: Setup, seed: int = 1) -> list[int]:
+        outcome = run(
+            SCENARIOS["leader_crash"], seed, Plan(plan.heal_ms, plan.end_ms, plan.faults, plan.clients, setup)
+        )
         assert outcome.result.kind == "ok"
         return failovers(outcome.history)
 
     assert 3 * SECOND < min(took(Setup())) < 10 * SECOND
     assert max(took(Setup(routes_end=True))) < SECOND
-    assert max(took(Setup(routes_end=True, shape=Shape.REGIONS))) < 2 * SECOND
+    for seed in range(1, 7):  # Between regions, both followers campaign before they hear of each other.
+        assert max(took(Setup(routes_end=True, shape=Shape.REGIONS), seed)) < 2 * SECOND
