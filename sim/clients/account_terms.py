@@ -72,7 +72,7 @@ class Terms:
             max(each.max_bytes, 0) * (each.num_replicas if "" in self.tiers else 1)
             for each in (new, *same_tier)
             if each.storage == new.storage
-        )
+        ) + (new.max_bytes < 0)  # A stream without a limit needs one free byte.
         full = table.STORAGE_RESOURCES_EXCEEDED if is_file else table.MEMORY_RESOURCES_EXCEEDED
         reasons = {
             table.MAXIMUM_STREAMS_LIMIT.code: 0 < limits.streams <= len(same_tier),

@@ -36,7 +36,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
-from sim.world.network import MILLION, Network
+from sim.world.network import MILLION, RETRANSMIT_NS, Network
 from sim.world.releases import Release
 from sim.world.server import Server
 from sim.world.settings import AccountSettings, Settings, TraceSettings
@@ -285,10 +285,11 @@ class JetStreamCluster(Served):
         return sum(machine.draw_determinism_check_value() for machine in self._machines.values()) % MILLION
 
     def send_stream_status(self, source: str, known: Snapshot) -> None:
-        """Send one server's snapshot of the stream metadata to all other servers."""
+        """Send one server's snapshot of the stream metadata to all other servers. Raft overtakes a stalled one."""
         for name, machine in self._machines.items():
             if name != source:
-                self._network.send(source, name, partial(machine.take_late, known))
+                late = RETRANSMIT_NS if self._network.link(source, name).clogs else 0
+                self._network.send(source, name, partial(self._world.after, late, partial(machine.take_late, known)))
 
     def _build_member(self, name: str) -> Member:
         world, rng = self._world, self._world.stream(f"server {name}")

@@ -98,7 +98,6 @@ class Seen:
         "durable",
         "group",
         "hard_state",
-        "is_forgotten",
         "leading",
         "name",
         "noted",
@@ -125,7 +124,6 @@ class Seen:
         self.noted = 0
         self.unchecked = 0  # the number of steps since the whole log was last checked
         self.leading = 0
-        self.is_forgotten = False  # the log that the server opens next is unrelated to what was committed
         self.durable = 0
         self.syncing: dict[int, int] = {}  # the last log index that each running fsync covers
         self.hard_state = self.saved = _NO_HARD_STATE  # the latest hard state, and the hard state on disk
@@ -166,11 +164,13 @@ class _Syncing:
 class _Group:
     """The observed state of a Raft group: its servers, and the longest log prefix known to be committed."""
 
-    __slots__ = ("committed", "reached", "seen", "snapshots", "voters", "votes")
+    __slots__ = ("committed", "has_lost_log", "reached", "seen", "snapshots", "voters", "votes")
 
     def __init__(self) -> None:
         self.seen: dict[str, Seen] = {}
         self.committed = _Chain()
+        self.has_lost_log = False
+        """Whether the log that a server opens next may begin with a snapshot that nobody has committed."""
         self.reached: dict[int, int] = {}
         """The last committed index of each term."""
         self.voters: tuple[str, ...] = ()
@@ -279,7 +279,7 @@ class RaftObserver:
         seen.group = self._groups[seen.name] = _Group()
         seen.group.seen[seen.server] = seen
         seen.chain, seen.durable, seen.committed, seen.noted, seen.syncing = _Chain(), 0, 0, 0, {}
-        seen.is_forgotten = True
+        seen.group.has_lost_log = True
 
     def record_sent_vote_or_ack(self, name: str, message: Message) -> None:
         """Record each vote and log acknowledgement that a server sends.
@@ -357,8 +357,8 @@ class RaftObserver:
         self.turned += 1
         seen.raft, seen.commit, seen.applied, seen.leading, seen.syncing = raft, 0, 0, 0, {}
         seen.base = 0 if raft.state.snapshot is None else raft.state.snapshot.index
-        if seen.is_forgotten:
-            seen.is_forgotten = False
+        if seen.group.has_lost_log:
+            seen.group.has_lost_log = False
             seen.group.committed.pad_with_unknown_entries(seen.base, raft.state.memory_log.base_term)
         agreed = self._last_unchanged_index(seen, raft)
         if agreed < seen.durable:

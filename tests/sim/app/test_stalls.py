@@ -26,8 +26,8 @@ from sim.world.setup import Setup
 from tests.sim.app.test_applications import EXAMPLES, application, calm, command
 
 STALLS = {
-    "lost_release": (1, "kept waiting for $KV.locks.printer, which expired without a notification"),
-    "fetch_gives_up": (3, "consumer worker of stream ORDERS stopped pulling"),
+    "lost_release": (6, "kept waiting for $KV.locks.printer, which expired without a notification"),
+    "fetch_gives_up": (19, "consumer worker of stream ORDERS stopped pulling"),
 }
 """For each example, a seed that stalls it and a part of the verdict."""
 KILL = Plan(14_000, 14_100, (Kill(13_000, 500, "n1"),), setup=Setup(stall_after_ms=6_000))

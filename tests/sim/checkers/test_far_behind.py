@@ -16,7 +16,7 @@ from sim.scenarios.scenario import run
 from tests.sim.test_raft_group import failed
 
 BACK_MS: Final = 40_000
-TROUBLE_MS: Final = BACK_MS + 2_300
+TROUBLE_MS: Final = BACK_MS + 3_300
 PARTS: Final = 6
 """The number of parts with messages in the snapshot, which has a megabyte and a half."""
 WINDOW: Final = 3

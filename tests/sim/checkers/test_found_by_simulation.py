@@ -20,7 +20,6 @@ from sim.faults import (
     ClockJump,
     Clog,
     DiskFull,
-    Kill,
     LameDuck,
     LostDisk,
     Partition,
@@ -34,11 +33,10 @@ from sim.faults import (
     StepDown,
 )
 from sim.histories.history import History
-from sim.histories.records import Action, Completed, Logged, Requested
+from sim.histories.records import Action, Completed, Logged, Outcome, Requested
 from sim.plans.actions import (
     AddConsumer,
     AddStream,
-    Delete,
     DeleteMessages,
     PauseConsumer,
     Publish,
@@ -53,6 +51,7 @@ from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import run
 from sim.world.setup import Setup
 from sim.world.world import World
+from tests.sim.histories import history, led
 from tests.support.raft_net import NAMES, Net
 
 
@@ -291,32 +290,18 @@ def test_snapshot_may_replace_a_longer_log() -> None:
     assert run(SCENARIOS["raft_fuzz"], 3_923_002_265, plan).result.kind is Kind.OK
 
 
-def test_delete_reaching_two_leaders_may_succeed_but_report_not_found(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("elected_at", "is_kept"), [(5, True), (25, False)])
+def test_delete_reaching_two_leaders_may_succeed_but_report_not_found(*, elected_at: int, is_kept: bool) -> None:
     """The partitioned leader applies the deletion when it returns, and the next leader responds (CLU-PUB-005).
 
-    Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a leadership
-    transfer that starts immediately, without a pause of the clients.
+    Found by ``fuzz``: M1 took the refusal to mean that the consumer was still there. Without an election, it does.
     """
-    monkeypatch.setattr(
-        "refjs.core.cluster.clients.handover.Handovers._build_handover_scope", lambda _self, _group: None
-    )
-    clients = (
-        AddStream(1_200, "S1", config={"retention": "interest"}),
-        AddConsumer(1_200, "S1", "d"),
-        Publish(0, "p1", 2, 20, stream="S1", subject="s1.a"),
-        Delete(3_794, "S1", "d"),
-    )
-    faults = (
-        Partition(3_301, 1_625),
-        StepDown(4_927, 150, 100),
-        Kill(1_738, 381, "n1"),
-        Partition(2_145, 1_684, ("n3",)),
-    )
-    setup = Setup(5, routes_end=True, quicker=8, snapshot_entries=20, snapshot_part=512)
-    outcome = run(SCENARIOS["fuzz"], 1_758_286_447, Plan(5_238, 13_238, faults, clients, setup))
+    creation = Requested(1, "a", 1, Action.CREATE_CONSUMER, "S/d"), Completed(2, "a", 1, Outcome.OK)
+    deletion = Requested(20, "a", 2, Action.DELETE_CONSUMER, "S/d")
+    refusal = Completed(30, "a", 2, Outcome.FAIL, error="consumer not found")
+    records = sorted([deletion, led(elected_at, "n2", 2), refusal], key=lambda each: each.at)
 
-    assert "consumer not found" in [each.error for each in outcome.history.of(Completed)]
-    assert outcome.result.kind is Kind.OK
+    assert collect(history(creation, records)).may_be_gone("S/d") != is_kept
 
 
 FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))

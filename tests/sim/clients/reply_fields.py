@@ -26,6 +26,9 @@ _ADVISORY: Final = Unjudged("Only its presence and type are checked. The conform
 JUDGES: Final[Mapping[str, Mapping[str, str | Unjudged]]] = {
     # The keys are a module and a decoded type. Each inner key lists fields, and each text lists properties.
     "response.Response": {"error": "P4 M8", "seq": "P1 P2 P3 P5", "duplicate": "P6"},
+    "account_audit._Streams": {"streams": "M5"},
+    "account_audit._Stream": {"config": "M5"},
+    "account_audit._Config": {"name num_replicas storage max_bytes": "M5"},
     "response.ResponseError": {"code": "P4 M8", "err_code": "M5", "description": _TEXT},
     "records.StreamTerms": {
         "retention discard max_msgs max_bytes max_age max_msgs_per_subject num_replicas": "M4",

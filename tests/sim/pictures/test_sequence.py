@@ -27,10 +27,10 @@ from tests.sim.histories import history
 
 
 @cache
-def partitioned() -> Run:
+def partitioned(lasting_ms: int = 10_000) -> Run:
     """Return a run in which each server's client publishes once before and once after the leader is isolated."""
     clients: tuple[Action, ...] = (AddStream(0), *(Publish(13_000, f"p{n}", 2, every_ms=2_000) for n in (1, 2, 3)))
-    plan = Plan(25_001, 40_000, (Partition(15_000, 10_000),), clients)
+    plan = Plan(25_001, 40_000, (Partition(15_000, lasting_ms),), clients)
     return run(SCENARIOS["partition_leader"], 1, plan, capture=True)
 
 
@@ -54,16 +54,17 @@ def test_pattern_selects_a_publish_with_its_entries_and_its_response() -> None:
     assert arrows(partitioned().history, r"p1-1\b", kinds=("publish",), end=14.9) == found[:1]
 
 
-def test_partition_is_a_note_and_its_messages_are_lost_or_delayed() -> None:
-    """No message crosses a partition as a plain arrow."""
-    note, *later = arrows(partitioned().history, r"p\d-2\b", begin=15, end=24)
+@pytest.mark.parametrize(("seconds", "is_lost"), [(3, False), (10, True)])
+def test_partition_is_a_note_and_its_messages_are_lost_or_delayed(*, seconds: int, is_lost: bool) -> None:
+    """No message crosses a partition as a plain arrow. The routes survive only the short partition."""
+    note, *later = arrows(partitioned(seconds * 1_000).history, r"p\d-2\b", begin=15, end=14 + seconds)
     crossing = [
         each for each in later if note.source in {each.source, each.target} and "p" not in each.source + each.target
     ]
 
     assert note == Arrow(15, note.source, note.source, "partitioned", is_marked=True)
-    assert {each.is_lost for each in crossing} == {True, False}
-    assert all(each.is_lost or each.text.startswith("(delayed until 25.") for each in crossing)
+    assert {each.is_lost for each in crossing} == {is_lost}
+    assert all(each.is_lost or each.text.startswith("(delayed until 18.") for each in crossing)
 
 
 def test_ack_is_selected_without_the_requests_in_its_packet() -> None:

@@ -34,7 +34,7 @@ def told(run: History) -> list[str]:
 
 @pytest.mark.parametrize(
     ("routes_end", "words", "says"),
-    [(False, "is killed silently for", "wait for an election timeout"), (True, "is killed for", "notice at once")],
+    [(False, "is killed silently for", "wait for a timeout"), (True, "is killed for", "notice at once")],
 )
 def test_story_and_report_say_whether_a_kill_was_silent(*, routes_end: bool, words: str, says: str) -> None:
     """Clients wait for seconds after a silent kill, and for milliseconds if the routes close."""
