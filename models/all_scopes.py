@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from refjs.models import (
-    consumer_small,
     membership_small,
     metadata_small,
     pull_small,
@@ -14,34 +13,23 @@ from refjs.models import (
     raft_scopes,
     raft_small,
     replicas_small,
-    stream_small,
 )
 from refjs.models.explorer import Exploration, Progress, explore, ignore_progress
+from refjs.models.injection import inject_changes
 from refjs.models.raft_small import RaftModel, Scope
 
-EveryScope: TypeAlias = (
-    Scope
-    | membership_small.Scope
-    | stream_small.Scope
-    | consumer_small.Scope
-    | replicas_small.Scope
-    | pull_small.Scope
-    | metadata_small.Scope
-)
+EveryScope: TypeAlias = Scope | membership_small.Scope | replicas_small.Scope | pull_small.Scope | metadata_small.Scope
 
 SCOPES: Final[tuple[EveryScope, ...]] = (
     *raft_scopes.SCOPES,
     *raft_scopes.RECOVERIES,
     *membership_small.SCOPES,
-    *stream_small.SCOPES,
-    *consumer_small.SCOPES,
     *replicas_small.SCOPES,
     *pull_small.SCOPES,
     *metadata_small.SCOPES,
 )
 LARGE_SCOPES: Final[tuple[EveryScope, ...]] = (
     *raft_scopes.LARGE_SCOPES,
-    *consumer_small.LARGE_SCOPES,
     *replicas_small.LARGE_SCOPES,
     *pull_small.LARGE_SCOPES,
     *metadata_small.LARGE_SCOPES,
@@ -49,8 +37,6 @@ LARGE_SCOPES: Final[tuple[EveryScope, ...]] = (
 MUTANTS: Final[tuple[tuple[EveryScope, str], ...]] = (
     *((mutant.scope, mutant.property_id) for mutant in raft_scopes.MUTANTS),
     *((mutant, "R9") for mutant in membership_small.MUTANTS),
-    *stream_small.MUTANTS,
-    *((mutant, "C4") for mutant in consumer_small.MUTANTS),
     *replicas_small.MUTANTS,
     *((mutant, "C5") for mutant in pull_small.MUTANTS),
     *metadata_small.MUTANTS,
@@ -62,8 +48,6 @@ PROPERTIES: Final = {
         metadata_small,
         pull_small,
         replicas_small,
-        consumer_small,
-        stream_small,
         membership_small,
         raft_recovery,
         raft_small,
@@ -71,6 +55,11 @@ PROPERTIES: Final = {
     for name, meaning in model.PROPERTY_IDS.items()
 }
 """A description of each checked property, keyed by its ID in the property catalogue."""
+
+
+def changes_code(scope: EveryScope) -> bool:
+    """Return whether ``scope`` injects its bug into the source of the core, which must then be interpreted."""
+    return isinstance(scope, pull_small.Scope) and bool(scope.bug)
 
 
 def run_exploration(
@@ -82,14 +71,11 @@ def run_exploration(
             return explore(RaftModel(scope), states_max=states_max, on_progress=on_progress)
         case membership_small.Scope():
             return explore(membership_small.MembershipModel(scope), states_max=states_max, on_progress=on_progress)
-        case stream_small.Scope():
-            return explore(stream_small.SmallStream(scope), states_max=states_max, on_progress=on_progress)
-        case consumer_small.Scope():
-            return explore(consumer_small.ConsumerModel(scope), states_max=states_max, on_progress=on_progress)
         case replicas_small.Scope():
             return explore(replicas_small.ReplicasModel(scope), states_max=states_max, on_progress=on_progress)
         case pull_small.Scope():
-            return explore(pull_small.PullsModel(scope), states_max=states_max, on_progress=on_progress)
+            with inject_changes(scope.bug):
+                return explore(pull_small.PullsModel(scope), states_max=states_max, on_progress=on_progress)
         case metadata_small.Scope():
             return explore(metadata_small.MetadataModel(scope), states_max=states_max, on_progress=on_progress)
 
@@ -101,10 +87,6 @@ def qualified_scope_name(scope: EveryScope) -> str:
             return scope.name
         case membership_small.Scope():
             return f"members, {scope.name}"
-        case stream_small.Scope():
-            return f"stream, {scope.name}"
-        case consumer_small.Scope():
-            return f"consumer, {scope.name}"
         case replicas_small.Scope():
             return f"group, {scope.name}"
         case pull_small.Scope():

@@ -11,26 +11,30 @@ import argparse
 import json
 import os
 import re
-import signal
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import Future, ProcessPoolExecutor, wait
 from dataclasses import asdict, dataclass
-from multiprocessing import active_children, get_context
+from functools import partial
+from importlib.util import find_spec
+from itertools import groupby
+from multiprocessing import active_children
 from pathlib import Path
 from typing import Final, final
 
+from refjs.models import workers
 from refjs.models.all_scopes import (
     LARGE_SCOPES,
     MUTANTS,
     PROPERTIES,
     SCOPES,
     EveryScope,
+    changes_code,
     qualified_scope_name,
     run_exploration,
 )
 from refjs.models.explorer import Exploration, Progress, Violation, explore
+from refjs.models.proofs import scopes as proof_scopes
 from refjs.models.raft_scopes import counterexample_to_yaml_plan
 from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.saved_layers import SavedLayers
@@ -39,11 +43,11 @@ from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.internal_error import InternalError
+from refjs.support.lazy_names import missing_extra_message
 
 STATES_MAX: Final = 20_000_000
 """The default limit on the number of states in one search. Storing that many states takes about 2 GB."""
-PROGRESS_SECONDS: Final = 10.0
-"""The interval between progress lines on stderr."""
+_MESSAGES_MAX: Final = 6
 _EXIT_CODES: Final = {
     Exit.PASSED: "the correct code violates no property, and every injected bug was detected",
     Exit.FAILED: "a property was violated, or an injected bug was missed",
@@ -90,7 +94,7 @@ class ScopeProgress:
 
     def __call__(self, progress: Progress) -> None:
         now = time.monotonic()
-        if now >= self._reported_at + PROGRESS_SECONDS:
+        if now >= self._reported_at + workers.PROGRESS_SECONDS:
             rate = int((progress.states - self._states) / (now - self._reported_at)) if self._states else 0
             pace = f" ({rate:,} per second)" if rate else ""
             self._reported_at, self._states = now, progress.states
@@ -99,24 +103,6 @@ class ScopeProgress:
     def log(self, text: str) -> None:
         """Print a progress line that starts with the name of the scope."""
         print(f"{self._scope}: {text}", file=sys.stderr, flush=True)
-
-
-@final
-class OverallProgress:
-    """Reports on stderr how many explorations have finished."""
-
-    def __init__(self, futures: list[Future[Row]]) -> None:
-        self._futures = futures
-        self._started = self._reported_at = time.monotonic()
-
-    def wait_for_result(self, future: Future[Row]) -> Row:
-        """Wait for one exploration, and report the overall progress at regular intervals."""
-        while not wait([future], timeout=max(self._reported_at + PROGRESS_SECONDS - time.monotonic(), 0)).done:
-            self._reported_at = time.monotonic()
-            minutes, seconds = divmod(int(self._reported_at - self._started), 60)
-            count = f"{sum(each.done() for each in self._futures)} of {len(self._futures)}"
-            print(f"refjs models: {count} explorations finished ({minutes}:{seconds:02})", file=sys.stderr, flush=True)
-        return future.result()
 
 
 def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX, kept: Path | None = None) -> Row:
@@ -174,7 +160,7 @@ def format_result_row(row: Row) -> str:
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``models`` subcommand to the command-line parser."""
     about = (
-        "It checks every reachable state of refjs's Raft, stream, consumer and pull request code in small scopes."
+        "It checks every reachable state of refjs's Raft, replication and pull request code in small scopes."
         " Then it injects known bugs (mutants) and confirms that each one is detected. A run takes a few minutes,"
         " and it reports its progress on stderr."
     )
@@ -203,7 +189,38 @@ def add_parser(subparsers: SubParsers) -> None:
         metavar="N",
         help="stop exploring a scope after about N states; each state needs 100 bytes of memory (default: %(default)s)",
     )
-    _add_spin_parser(parser.add_subparsers(dest="models_command", metavar="[spin]"))
+    commands = parser.add_subparsers(dest="models_command", metavar="[prove | spin]")
+    _add_prove_parser(commands)
+    _add_spin_parser(commands)
+
+
+def _add_prove_parser(subparsers: SubParsers) -> None:
+    about = (
+        "It applies each operation to every state that satisfies an invariant, with Z3 integers for all numbers."
+        " Then it injects old bugs of nats-server, and each one must break a theorem. A run takes a few minutes."
+    )
+    codes = _EXIT_CODES | {Exit.INCONCLUSIVE: "inconclusive: nothing failed, but a proof is incomplete or vacuous"}
+    does, examples = "prove the theorems about streams and consumers", ["models prove --messages 1"]
+    parser = add_command(subparsers, "prove", does, about=about, examples=examples, exit_codes=codes)
+    parser.prog = "refjs models prove"
+    vocabulary.add_json_option(parser, "print the results as JSON", default=argparse.SUPPRESS)
+    parser.add_argument(
+        "--messages",
+        type=vocabulary.make_count_parser(_MESSAGES_MAX),
+        default=3,
+        metavar="N",
+        help="the highest number of live messages; each one more takes several times as long (default: %(default)s)",
+    )
+    names = [scope.name for scope in proof_scopes.SCOPES]
+    parser.add_argument("--scope", choices=names, metavar="NAME", help=f"check only one scope: {', '.join(names)}")
+    parser.add_argument(
+        "--vectors",
+        type=Path,
+        metavar="FOLDER",
+        help="save a history for each counterexample and each injected bug here, for `refjs conform run --file FILE`",
+    )
+    jobs = "the number of worker processes (default: one for each processor)"
+    parser.add_argument("--jobs", type=vocabulary.make_count_parser(64), metavar="N", help=jobs)
 
 
 def _add_spin_parser(subparsers: SubParsers) -> None:
@@ -232,14 +249,19 @@ def run(arguments: argparse.Namespace) -> int:
             print("refjs models spin: --keep, --plans and --states cannot be used with spin", file=sys.stderr)
             return Exit.INVALID
         return spin_report.run_spin_checks(full=arguments.full, as_json=arguments.json)
-    if arguments.plans:
+    proves = arguments.models_command == "prove"
+    if proves and (refusal := _find_reason_not_to_prove(arguments)):
+        print(refusal, file=sys.stderr)
+        return Exit.INVALID
+    what, folder = ("vectors", arguments.vectors) if proves else ("plans", arguments.plans)
+    if folder:
         try:
-            arguments.plans.mkdir(parents=True, exist_ok=True)
+            folder.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            print(f"refjs models: cannot write plans to {arguments.plans}: {error.strerror}", file=sys.stderr)
+            print(f"refjs models: cannot write {what} to {folder}: {error.strerror}", file=sys.stderr)
             return Exit.INVALID
     try:
-        return _explore_and_report_scopes(arguments)
+        return _prove(arguments) if proves else _explore_and_report_scopes(arguments)
     except KeyboardInterrupt:
         for process in active_children():
             process.terminate()
@@ -251,6 +273,18 @@ def run(arguments: argparse.Namespace) -> int:
     except Exception as error:  # noqa: BLE001 - Python's exit code 1 would look like a violation
         print(InternalError.of("exploring the scopes", error).describe_with_place(), file=sys.stderr)
         return Exit.INTERNAL_ERROR
+
+
+def _find_reason_not_to_prove(arguments: argparse.Namespace) -> str:
+    if arguments.full or arguments.keep or arguments.plans or arguments.states != STATES_MAX:
+        return "refjs models prove: --full, --keep, --plans and --states cannot be used with prove"
+    return "" if find_spec("z3") else missing_extra_message("refjs models prove", "proofs", "z3")
+
+
+def _prove(arguments: argparse.Namespace) -> int:
+    from refjs.models.proofs.report import Request, run_proofs  # noqa: PLC0415 - only this command needs Z3
+
+    return run_proofs(Request(arguments.messages, arguments.scope, arguments.vectors, arguments.jobs, arguments.json))
 
 
 def _explore_and_report_scopes(arguments: argparse.Namespace) -> int:
@@ -313,15 +347,6 @@ def _write_counterexample_plan(folder: Path, scope: Scope, violation: Violation)
 
 def _explore_in_parallel(tasks: list[Task], states_max: int) -> Iterator[Row]:
     """Run one exploration per processor at a time, and yield the results in the order of ``tasks``."""
-    with ProcessPoolExecutor(os.cpu_count(), mp_context=get_context("spawn")) as processes:
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # Only the parent process handles SIGINT.
-        try:
-            futures = [
-                processes.submit(explore_scope, task.scope, task.expected, states_max, task.kept) for task in tasks
-            ]
-        finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, before)
-        try:
-            yield from map(OverallProgress(futures).wait_for_result, futures)
-        finally:
-            processes.shutdown(wait=False, cancel_futures=True)
+    for interpreted, group in groupby(tasks, lambda task: changes_code(task.scope)):
+        calls = [partial(explore_scope, task.scope, task.expected, states_max, task.kept) for task in group]
+        yield from workers.run_in_workers(calls, "explorations", interpreted=interpreted)

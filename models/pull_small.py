@@ -39,6 +39,7 @@ from refjs.core.types.records import PinnedClient
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.models.explorer import Model
+from refjs.models.injection import CodeChange
 from refjs.reference import config as reference_config
 
 PROPERTY_IDS: Final = {
@@ -77,10 +78,8 @@ class Asking:
 class Pulls:
     """A stream, a consumer and its waiting pull requests, run side by side in the core and the reference model."""
 
-    def __init__(
-        self, policy: reference_config.PriorityPolicy, *, room: int = -1, most: int = -1, core_rules: str = ""
-    ) -> None:
-        """``room`` is ``max_ack_pending``, ``most`` is ``max_deliver``, and ``core_rules`` injects a bug."""
+    def __init__(self, policy: reference_config.PriorityPolicy, *, room: int = -1, most: int = -1) -> None:
+        """``room`` is ``max_ack_pending``, and ``most`` is ``max_deliver``."""
         self.now: Nanos = T0
         self.replica = Replica(_STREAM, T0, DEFAULT)
         self.changes = Changes()
@@ -102,16 +101,15 @@ class Pulls:
         )
         self.model.add_consumer("c", rules)
         self.queue = self.model.queues["c"]
-        obeyed = core_rules or policy
         self.config = ConsumerConfig(
             ack_policy=AckPolicy.EXPLICIT,
             ack_wait=ACK_WAIT,
             max_deliver=most,
             max_ack_pending=room,
             max_waiting=512,
-            priority_policy=PriorityPolicy(obeyed),
-            priority_groups=[] if obeyed == "none" else ["g"],
-            priority_timeout=PIN_TIMEOUT if obeyed == "pinned_client" else 0,
+            priority_policy=PriorityPolicy(policy),
+            priority_groups=[] if policy == "none" else ["g"],
+            priority_timeout=PIN_TIMEOUT if policy == "pinned_client" else 0,
         )
         self.replica.apply(CreateConsumer("c", encode_config(self.config), T0))
         self.waiting = Waiting(self.consumer, lambda _: True, Rng(0))
@@ -294,7 +292,7 @@ class Pulls:
 class Scope:
     """The pull requests to include in one model-checking run. Each request may arrive once, at any time.
 
-    To inject a bug, set ``core_rules`` to a priority policy that differs from the policy of the reference model.
+    ``bug`` is injected into the core by ``all_scopes.run_exploration``.
     """
 
     name: str
@@ -305,7 +303,7 @@ class Scope:
     capacity: int = -1
     refuses: bool = False
     pauses: bool = False
-    core_rules: str = ""
+    bug: tuple[CodeChange, ...] = ()
 
 
 @final
@@ -352,7 +350,7 @@ class PullsModel(Model[int]):
 
     def _replay_events(self, transition: tuple[Event, ...]) -> Pulls:
         """Replay the events in ``transition`` from the initial state, and return the result."""
-        pulls = Pulls(self.scope.policy, room=self.scope.capacity, core_rules=self.scope.core_rules)
+        pulls = Pulls(self.scope.policy, room=self.scope.capacity)
         for event in transition:
             self._apply_event(pulls, event)
         return pulls
@@ -444,9 +442,17 @@ LARGE_SCOPES: Final = (
         (Asking("two", 2), Asking("other", 1, expires=TICK), Asking("again", 1, pin="pinned")),
     ),
 )
-MUTANTS: Final = (
-    replace(SCOPES[3], name="overflow thresholds are ignored", core_rules="none"),
-    replace(SCOPES[4], name="request priorities are ignored", core_rules="none"),
-    replace(SCOPES[5], name="the client's pin is ignored", core_rules="prioritized"),
+_ORDER: Final = "refjs.core.consumer.priority_order"
+_NO_THRESHOLD: Final = CodeChange(_ORDER, "Overflow.head", "self._meets_threshold(*priority_options) and", "")
+_ONE_PRIORITY: Final = CodeChange(
+    _ORDER, "Prioritized._queue_for_request", "self._lines[request.priority_options.priority]", "self._lines[0]"
 )
-"""Consumers that apply the wrong priority policy, so a message goes to the wrong pull request (C5)."""
+_NO_PIN: Final = CodeChange(
+    _ORDER, "Pinned.head", "(self._named if self.pin else self._nameless).head()", "self._nameless.head()"
+)
+MUTANTS: Final = (
+    replace(SCOPES[3], name="overflow thresholds are ignored", bug=(_NO_THRESHOLD,)),
+    replace(SCOPES[4], name="request priorities are ignored", bug=(_ONE_PRIORITY,)),
+    replace(SCOPES[5], name="the client's pin is ignored", bug=(_NO_PIN,)),
+)
+"""Bugs in the priority policies, through which a message goes to the wrong pull request (C5)."""

@@ -6,7 +6,15 @@ from typing import TypeAlias
 
 from refjs import reference
 from refjs.core.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, Skipped, Stored
-from refjs.core.types.config import Discard, Retention, StorageKind, StreamConfig
+from refjs.core.types.config import (
+    AckPolicy,
+    ConsumerConfig,
+    DeliverPolicy,
+    Discard,
+    Retention,
+    StorageKind,
+    StreamConfig,
+)
 from refjs.reference.message import Message
 
 Reply: TypeAlias = reference.PubAck | reference.ApiError | int
@@ -34,6 +42,22 @@ def to_core_config(config: reference.StreamConfig) -> StreamConfig:
         deny_delete=config.deny_delete,
         deny_purge=config.deny_purge,
         sealed=config.sealed,
+    )
+
+
+def to_core_consumer_config(config: reference.ConsumerConfig) -> ConsumerConfig:
+    """Convert the start position, the filters and the ack settings of a consumer. No default is filled in."""
+    return ConsumerConfig(
+        deliver_policy=DeliverPolicy(config.deliver_policy),
+        opt_start_seq=config.opt_start_seq,
+        opt_start_time=config.opt_start_time,
+        filter_subject=config.filter_subject,
+        filter_subjects=list(config.filter_subjects),
+        ack_policy=AckPolicy(config.ack_policy),
+        ack_wait=config.ack_wait,
+        backoff=list(config.backoff),
+        max_deliver=config.max_deliver,
+        max_ack_pending=config.max_ack_pending,
     )
 
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Final, final
 
-from refjs.core.consumer.consumer import SHORTEST_WAIT_NS, Applied
+from refjs.core.consumer.consumer import SHORTEST_WAIT_NS, Applied, Consumer
 from refjs.core.consumer.entries import Acknowledge, AdvanceTime, Deliver
 from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
@@ -29,7 +29,6 @@ from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.core.wire import headers
-from refjs.models.consumer_small import Known
 from refjs.models.explorer import Model
 
 PROPERTY_IDS: Final = {
@@ -101,6 +100,36 @@ class State:
     changed: int = 0
     fault: str = ""
     step: str = field(default="", compare=False)
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class View:
+    """A consumer's ack floor, and its undelivered or ack-pending messages."""
+
+    floor: tuple[Seq, Seq]
+    open: frozenset[Seq]
+
+
+@final
+class Known:
+    """One replica state, with its snapshot, a read-only ``Replica`` and the values that the checks need."""
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.replica = Replica.restore(data, DEFAULT)
+        self.stored = frozenset(message.seq for message in self.replica.stream.store.messages())
+        self.views = [self._summarize_consumer(consumer) for consumer in self.replica.consumers.values()]
+        try:
+            self.replica.check_invariants()
+            self.valid = True
+        except AssertionError:
+            self.valid = False
+
+    def _summarize_consumer(self, consumer: Consumer) -> View:
+        open_here = [seq for seq in self.stored if seq in consumer.pending or seq >= consumer.next_seq]
+        floor = (consumer.ack_floor.consumer_seq, consumer.ack_floor.stream_seq)
+        return View(floor, frozenset(open_here))
 
 
 @final

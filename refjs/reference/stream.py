@@ -319,7 +319,7 @@ class Stream:
     def enforce_subject_limit(self, subject: str) -> None:
         """Keep only a subject's newest ``max_msgs_per_subject`` messages, with any discard policy (STR-LIM-003)."""
         if self.config.max_msgs_per_subject > 0:
-            self.remove(self.matching(subject)[: -self.config.max_msgs_per_subject])
+            self.remove(omit_newest(self.matching(subject), self.config.max_msgs_per_subject))
 
     def enforce_stream_limits(self) -> None:
         """With ``discard="old"``, remove the oldest messages until the stream is within its limits.
@@ -399,7 +399,7 @@ class Stream:
             # If an unfiltered purge has a ``seq`` beyond the end of the stream, the next message gets that sequence
             # (STR-PRG-005).
             self.last_seq, self.is_new = max(self.last_seq, seq - 1), False
-        return self.remove(selected[:-keep] if keep else selected)
+        return self.remove(omit_newest(selected, keep))
 
     def delete(self, seq: int) -> ApiError | None:
         """Remove one message (STR-MDEL-003). Its sequence is never used again (STR-MDEL-006).
@@ -427,6 +427,11 @@ class Stream:
         seqs, count = {message.seq for message in selected}, len(self.messages)
         self.messages = [message for message in self.messages if message.seq not in seqs]
         return count - len(self.messages)
+
+
+def omit_newest(messages: list[Message], count: int) -> list[Message]:
+    """Return ``messages`` without the last ``count`` of them."""
+    return messages[: max(len(messages) - count, 0)]
 
 
 def equals_number(text: str, number: int) -> bool:

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from refjs.models import command, membership_small
+from refjs.models import command, membership_small, workers
 from refjs.models.__main__ import main
 from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, SCOPES, EveryScope, qualified_scope_name
 from refjs.models.command import explore_scope
@@ -57,7 +57,7 @@ def test_a_long_run_reports_its_progress(monkeypatch: pytest.MonkeyPatch, capsys
     """Progress lines go to stderr, so the JSON on stdout stays valid."""
     monkeypatch.setattr(command, "SCOPES", membership_small.SCOPES)
     monkeypatch.setattr(command, "MUTANTS", [])
-    monkeypatch.setattr(command, "PROGRESS_SECONDS", 0.005)  # Starting a worker process takes longer than this.
+    monkeypatch.setattr(workers, "PROGRESS_SECONDS", 0.005)  # Starting a worker process takes longer than this.
 
     assert main(["--json"]) == 0
     printed = capsys.readouterr()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.models.all_scopes import run_exploration
 from refjs.models.explorer import explore
 from refjs.models.pull_small import LARGE_SCOPES, MUTANTS, SCOPES, PullsModel, Scope
 
@@ -30,6 +31,6 @@ def test_pull_requests_match_the_model_in_large_scopes(scope: Scope) -> None:
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_mutant_with_the_wrong_priority_policy_is_detected(mutant: Scope) -> None:
     """A consumer that follows the wrong policy delivers a message to the wrong request."""
-    violation = explore(PullsModel(mutant), states_max=100_000).violation
+    violation = run_exploration(mutant, states_max=100_000).violation
     assert violation is not None
     assert violation.property_id == "C5"

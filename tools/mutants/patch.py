@@ -16,16 +16,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
-from importlib import import_module
 from importlib.util import find_spec
 from itertools import accumulate, pairwise
 from pathlib import Path
 from textwrap import indent
-from types import CodeType, FunctionType
+from types import CodeType
 from typing import Final, NamedTuple, TypeAlias, final
 
 import msgspec
 
+from refjs.models.injection import find_function_code_object, override_function_code
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
 from sim.plans.actions import Action
@@ -262,31 +262,6 @@ def _compile_mutated_function(module: str, function: str, edits: tuple[Edit, ...
     return find_function_code_object(
         compile(module_source(module).with_edits(edits), module_path(module), "exec", dont_inherit=True), function
     )
-
-
-def find_function_code_object(module: CodeType, function: str) -> CodeType:
-    """Return the code object of a function or method, given the code object of its module."""
-    code = module
-    for name in function.split("."):
-        code = next(each for each in code.co_consts if isinstance(each, CodeType) and each.co_name == name)
-    return code
-
-
-@contextmanager
-def override_function_code(module: str, function: str, code: CodeType) -> Iterator[None]:
-    """Replace a function's code object for the duration of the block."""
-    found: object = import_module(module)
-    for name in function.split("."):
-        found = vars(found)[name]
-    for wrapped in ("fget", "__func__", "__wrapped__"):
-        found = getattr(found, wrapped, None) or found
-    if not isinstance(found, FunctionType):
-        raise BadInputError(f"{function} is compiled, and mutants need the interpreted core")
-    original, found.__code__ = found.__code__, code
-    try:
-        yield
-    finally:
-        found.__code__ = original
 
 
 class TimeLimitError(BaseException):

@@ -14,7 +14,8 @@ from importlib import import_module
 from types import CodeType
 from typing import Final, TypeAlias, TypeVar, final
 
-from tools.mutants.patch import Mutant, find_function_code_object, module_path, override_function_code
+from refjs.models.injection import find_function_code_object, override_function_code
+from tools.mutants.patch import Mutant, module_path
 
 T = TypeVar("T")
 _Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]

@@ -19,9 +19,10 @@ from typing import Any, Final, Self, TypeAlias
 
 import pytest
 
+from refjs.models.injection import find_function_code_object
 from refjs.testing.virtual import VirtualServer
 from tests.support.virtual_api import ask, connect
-from tools.mutants.patch import Mutant, apply_mutants, find_function_code_object, module_path
+from tools.mutants.patch import Mutant, apply_mutants, module_path
 
 BUILD: Final = Path("build/mutants")
 _TIMEOUT_SECONDS: Final = 2

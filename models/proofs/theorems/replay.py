@@ -45,7 +45,7 @@ def a_consumer_misses_no_later_message(step: Step) -> Claims:
     """A consumer never moves beyond the end of its stream, so it will deliver each later message that matches."""
     for old, new in step.pair_consumers():
         yield old.next_seq <= new.next_seq
-        yield new.next_seq == old.next_seq or new.next_seq <= step.after.last_seq + 1
+        yield new.next_seq <= step.after.last_seq + 1 or new.next_seq == old.next_seq
         if isinstance(step.operation, Publish):
             yield new.next_seq == old.next_seq
 

@@ -17,6 +17,7 @@ from types import CodeType
 import pytest
 
 from refjs.core.stream.duplicate_window import DuplicateWindow
+from refjs.models.injection import find_function_code_object
 from refjs.support.bad_input import BadInputError
 from tests.hunting.broken_rules import BROKEN
 from tools.mutants.campaign import scenario_for_patch
@@ -27,7 +28,6 @@ from tools.mutants.patch import (
     TimeLimitError,
     apply_mutants,
     cpu_time_limit,
-    find_function_code_object,
     load_patch_mutants,
     module_path,
     module_source,
