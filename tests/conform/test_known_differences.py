@@ -13,7 +13,7 @@ from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.stretch import scale_trace_times
-from tests.search.bug_patterns import find_excuse, load_patterns
+from tests.search.bug_patterns import load_patterns
 
 
 def _get_known(name: str) -> KnownDifference:
@@ -80,19 +80,3 @@ def test_each_vector_failed_by_old_releases_maps_to_one_fixed_bug() -> None:
     assert sorted(listed) == sorted(
         {*releases.known_failure_baseline("2.12.0"), *releases.known_failure_baseline("2.14.0")}
     )
-
-
-@pytest.mark.parametrize(
-    ("endpoint", "is_known"),
-    [("CREATE.%S.C", True), ("DURABLE.CREATE.%S.C", True), ("CREATE.%S.D", False), ("CREATE.%T.C", False)],
-)
-def test_judge_does_not_excuse_a_consumer_update_for_two_consumers(endpoint: str, *, is_known: bool) -> None:
-    """A second consumer without a filter does not remove the filter of the first."""
-    builder = TraceBuilder()
-    builder.create()
-    builder.ask("CONSUMER.CREATE.%S.C.%.a", {"config": {"filter_subject": "%.a"}})
-    builder.ask(f"CONSUMER.{endpoint}", {"config": {}})
-    builder.publish("%.b")
-    mismatch = Mismatch(builder.ask("CONSUMER.INFO.%S.C"), "[0].json.num_pending", 1, 0)
-    bug = find_excuse(TraceDeviation(builder.trace(), mismatch, {}, {}))
-    assert (bug and bug.id) == ("filter-removed" if is_known else None)

@@ -86,6 +86,9 @@ def _replay_trace(name: str, saved: trace.Trace, seed: int) -> Exit:
         return Exit.INCONCLUSIVE
     with _open_judge(name) as judge:
         verdict = in_process.decide(judge, saved, seed)
+    if verdict.failure and (bug := judge.find_excuse(saved, verdict.failure)):
+        print(f"The trace shows the known bug {bug}: {verdict.failure}")
+        return Exit.PASSED
     if verdict.failure:
         print(verdict.failure)
         if name in _WITH_SERVER:
@@ -103,10 +106,7 @@ def _open_judge(name: str) -> Iterator[Judge]:
     """Import a judge only when it runs, so that a broken judge does not stop the others."""
     if name == _ON_SERVER:
         with RealServer(binary=built_nats_server()) as server:
-            judge = import_module("tests.search.reference_on_server").ServerJudge(server.url)
-            yield judge.as_judge()
-        if judge.known:
-            print(f"{name} excused these known bugs:", ", ".join(f"{k} ({n})" for k, n in judge.known.most_common()))
+            yield import_module("tests.search.reference_on_server").ServerJudge(server.url).as_judge()
     else:
         yield import_module(f"tests.search.{name}").JUDGE
 

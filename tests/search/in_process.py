@@ -51,6 +51,8 @@ def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
                 # A real server may not repeat a failure, and shrinking can then remove the steps that caused it.
                 if failure := decide(judge, small, number).failure:
                     save(number, small, verdict.kind, failure)
+                    if bug := judge.find_excuse(small, failure):
+                        print(f"{judge.name} found the known bug {bug}: {failures.pop(verdict.kind)}", flush=True)
     return Outcome(judge.name, judged, pairs, list(failures.values()))
 
 

@@ -28,3 +28,5 @@ class Judge(NamedTuple):
     fixed: Mapping[str, bool]
     """The features that its traces must or must not have, as ``generate`` takes them."""
     decide: Callable[[Trace, int], Verdict]
+    find_excuse: Callable[[Trace, str], str] = lambda _trace, _failure: ""
+    """Returns the name of the known bug that has exactly this shrunk trace and this failure, or an empty string."""

@@ -1,8 +1,8 @@
 """The judge that plays a trace on nats-server in real time, and compares the server directly with ``refjs.reference``.
 
 A real server works in the background and fires its timers late. The judge therefore keeps each step away from the
-reference's timers, and gives the server time to reach the expected state. A difference counts if it recurs and is not
-listed in ``reference_excuses.toml``.
+reference's timers, and gives the server time to reach the expected state. A difference counts if it recurs, and if
+its shrunk trace is not one of ``reference_excuses.jsonl``.
 """
 
 from __future__ import annotations
@@ -10,29 +10,24 @@ from __future__ import annotations
 import re
 import secrets
 import time
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import closing
 from typing import Final
 
-from msgspec.structs import replace
-
 from refjs.conform.connections.link import SocketLink
 from refjs.conform.generator.draft import Option
-from refjs.conform.traces.builder import FULL_INFO
-from refjs.conform.traces.play import await_pongs, play, send_step
+from refjs.conform.traces.play import await_pongs, send_step
 from refjs.conform.traces.player import Player
-from refjs.conform.traces.replay import replay_and_find_mismatch
-from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace, encode
+from refjs.conform.traces.trace import Restart, Step, Trace, encode
 from refjs.core.wire import client
 from refjs.reference import MILLISECOND, SECOND, Server
 from refjs.reference.inactivity import find_deadline
 from refjs.reference.push import PushQueue
 from tests.search import reference
-from tests.search.bug_patterns import find_excuse
 from tests.search.judge import Judge, Verdict
 from tests.search.reference import Comparison, DifferenceError
 from tests.search.reference_account import Publish
+from tests.search.reference_excuses import find_excuse
 from tests.search.reference_fields import UnmodelledError, require
 from tests.search.reference_playback import Playback
 
@@ -50,8 +45,6 @@ _ID_EXPIRY_LAG: Final = 50 * MILLISECOND + _MARGIN
 _TIMERS_AVOIDED: Final = 8
 _ATTEMPTS: Final = 3
 _TIMESTAMPS: Final = re.compile(r"^timestamp$|\.time$")
-_CREATED_CONSUMER: Final = re.compile(r"CONSUMER(?:\.DURABLE)?\.CREATE\.(%\w\.\w+)")
-_DESCRIPTION: Final = ".error.description"
 _SKIPPED: Final = re.compile(r"(delivered|ack_floor)\.stream_seq$")
 
 
@@ -61,19 +54,6 @@ def _new_prefix() -> str:
 
 def _clock_offset() -> int:
     return time.time_ns() - time.monotonic_ns()
-
-
-def _add_consumer_inspections(trace: Trace) -> Trace:
-    """Request each consumer's info after every step, as the judge does. That makes nats-server update its counts."""
-    steps, consumers = list[Step](), dict[str, None]()
-    for step, until in zip(trace.steps, [*(each.at for each in trace.steps[1:]), trace.end], strict=False):
-        if isinstance(step, Request) and (created := _CREATED_CONSUMER.search(step.subject)):
-            consumers[created[1]] = None
-        steps.append(step)
-        at = (step.at + until) // 2
-        for name in consumers:
-            steps.append(Request(at=at, lane=f"inspect{len(steps)}", subject=f"$JS.API.CONSUMER.INFO.{name}"))
-    return Trace(steps=steps, end=trace.end)
 
 
 class ServerPlayback(Playback):
@@ -234,70 +214,27 @@ class ServerComparison(Comparison):
 
 
 class ServerJudge:
-    """Decides on traces with the server at ``url``. ``known`` counts the known bugs that explained a difference."""
+    """Decides on traces with the server at ``url``."""
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self.known: Counter[str] = Counter()
 
     def decide(self, trace: Trace, _seed: int) -> Verdict:
-        """Return the first difference, if every attempt shows it and no known bug explains it."""
-        verdict, played, delayed = self._compare(trace)
+        """Return the first difference, if every attempt shows it."""
+        verdict, played = self._compare(trace)
         for _ in range(_ATTEMPTS - 1 if verdict.failure else 0):
-            again = self._compare(played)[0]
-            if again.kind != verdict.kind:
+            if self._compare(played)[0].kind != verdict.kind:
                 return Verdict(verdict.judged)
-        # A message may expire before the trace ends, and the bug that it showed is then no longer visible.
-        cut = Trace(steps=played.steps, end=played.steps[-1].at if played.steps else 0)
-        # Some known bugs are races, which a single play can miss.
-        variants = (played, cut, delayed, _add_consumer_inspections(played)) * 2 if verdict.failure else ()
-        is_wording = verdict.kind.endswith(_DESCRIPTION)
-        if bug := next(filter(None, (self._find_known_bug(each, is_wording=is_wording) for each in variants)), ""):
-            self.known[bug] += 1
-            return Verdict(verdict.judged)
         return verdict
 
-    def _compare(self, trace: Trace) -> tuple[Verdict, Trace, Trace]:
-        """Return the verdict, and the part of the trace that was played, with its planned and its actual times."""
+    def _compare(self, trace: Trace) -> tuple[Verdict, Trace]:
+        """Return the verdict, and the part of the trace that was played."""
         with closing(ServerPlayback(trace, self.url)) as playback:
             comparison = ServerComparison(trace, playback)
             verdict = comparison.decide()
         steps, following = trace.steps[: comparison.played], trace.steps[comparison.played :]
-        times = [(each - comparison.times[0]) // MILLISECOND for each in comparison.times]
-        delayed = Trace(
-            steps=[replace(s, at=at) for s, at in zip(steps, times, strict=True)], end=max(times, default=0)
-        )
-        return verdict, Trace(steps=steps, end=following[0].at if following else trace.end), delayed
-
-    def _find_known_bug(self, trace: Trace, *, is_wording: bool) -> str:
-        """Return the ID of the known bug that a comparison with the core shows at the end of ``trace``, or "".
-
-        The suite ignores the descriptions of errors unless it is strict, so ``is_wording`` makes it strict.
-        """
-        names = [f"STREAM.INFO.{MARK}{stream}" for stream in "SCT"]
-        names += [f"CONSUMER.INFO.{MARK}{stream}.{consumer}" for stream in "SCT" for consumer in "CDE"]
-        start = trace.end + 400
-        audit = [
-            Request(
-                at=start + 12 * n,
-                lane=f"audit{n}",
-                subject=f"$JS.API.{name}",
-                json=dict(FULL_INFO) if "STREAM" in name else None,
-            )
-            for n, name in enumerate(names)
-        ]
-        audited, link = Trace(steps=[*trace.steps, *audit], end=audit[-1].at + 100), SocketLink(self.url)
-        [recording] = play(link, [audited], [_new_prefix()], _clock_offset(), checks=True)
-        finding = replay_and_find_mismatch(audited, recording, 1, jitter=False, strict=is_wording)
-        if finding is None:
-            return ""
-        bugs = (
-            find_excuse(finding._replace(mismatch=each))
-            for each in (finding.mismatch, *finding.later)
-            if not is_wording or each.place.endswith(_DESCRIPTION)
-        )
-        return next((bug.id for bug in bugs if bug), "")
+        return verdict, Trace(steps=steps, end=following[0].at if following else trace.end)
 
     def as_judge(self) -> Judge:
         """Return the form that ``make search`` takes."""
-        return Judge(NAME, {**reference.JUDGE.fixed, Option.RESTARTS: False}, self.decide)
+        return Judge(NAME, {**reference.JUDGE.fixed, Option.RESTARTS: False}, self.decide, find_excuse)

@@ -14,7 +14,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.reference import MILLISECOND, SECOND
 from refjs.testing.peer import RealServer
 from tests.search.reference import Comparison
-from tests.search.reference_on_server import ServerJudge, ServerPlayback
+from tests.search.reference_on_server import ServerPlayback
 
 pytestmark = [pytest.mark.long, pytest.mark.peer("2.15.4")]
 
@@ -79,17 +79,3 @@ def test_invalid_increment_of_a_broken_counter_gets_the_error_of_nats_server(url
     code = read_last_error(add_increment(break_counter_with_sources_header(), header, mode), url)
     comparison = Comparison(add_increment(break_counter_with_marker(), header, mode))
     assert (comparison.decide().failure, comparison.seen[code]) == ("", 1), code
-
-
-def test_counter_that_never_expires_on_nats_server_is_a_known_bug(url: str) -> None:
-    """nats-server refuses its own delete marker, which has no increment."""
-    judge = ServerJudge(url)
-    verdict = judge.decide(break_counter_with_marker().trace(), 0)
-    assert (verdict.failure, judge.known) == ("", {"counter-refuses-marker": 1})
-
-
-def test_broken_counter_error_instead_of_a_schedule_error_is_a_known_bug(url: str) -> None:
-    """Both servers refuse the batch, so only the error code shows that nats-server has broken the counter."""
-    judge = ServerJudge(url)
-    verdict = judge.decide(add_increment(break_counter_with_sources_header(), "Nats-Schedule:@hourly", "atomic"), 0)
-    assert (verdict.failure, judge.known) == ("", {"counter-sources-invalid-in-batch": 1})

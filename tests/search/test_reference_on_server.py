@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import combinations, product
 from pathlib import Path
+from typing import Final
 
 import pytest
 from msgspec.structs import replace
@@ -19,9 +20,20 @@ from refjs.reference import MILLISECOND, SECOND, ApiError, Server, Stream
 from refjs.testing.peer import RealServer
 from tests.search.judge import Verdict
 from tests.search.reference import JUDGE
+from tests.search.reference_excuses import extract_symptom, load_excuses
 from tests.search.reference_on_server import ServerComparison, ServerJudge, ServerPlayback
 
 pytestmark = [pytest.mark.long, pytest.mark.peer("2.15.4")]
+
+KNOWN_SYMPTOMS: Final = {
+    2: (
+        "reply to.error of ask4: the server has None, and the reference has "
+        "{'err_code': 10165, 'description': 'invalid per-message TTL'}"
+    ),
+    5: "consumer.num_pending of C: the server has 4, and the reference has 5",
+    6: "consumer.ack_floor.consumer_seq of C: the server has 2, and the reference has 4",
+}
+"""The generated traces that meet the bugs ``header-overflow``, ``filter-removed`` and ``partial-purge``."""
 
 
 @pytest.fixture
@@ -36,12 +48,13 @@ def test_generated_traces_show_no_difference_except_known_bugs(judge: ServerJudg
     traces = [random_trace(0, number, judge.as_judge().fixed) for number in range(24)]
     with ThreadPoolExecutor(4) as pool:
         verdicts = list(pool.map(judge.decide, traces, range(len(traces))))
-    assert [verdict.failure for verdict in verdicts if verdict.failure] == []
+    symptoms = {number: extract_symptom(each.failure) for number, each in enumerate(verdicts) if each.failure}
+    assert symptoms.items() <= KNOWN_SYMPTOMS.items()
     assert sum(len(verdict.judged.steps) for verdict in verdicts) > 0.6 * sum(len(trace.steps) for trace in traces)
 
 
 def test_a_wrong_rule_in_the_reference_is_reported(judge: ServerJudge, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Neither the repeated attempts nor the known bugs hide a limit that the reference ignores."""
+    """The repeated attempts do not hide a limit that the reference ignores."""
     monkeypatch.setattr(Stream, "enforce_stream_limits", lambda _: None)
     builder = TraceBuilder()
     builder.create(max_msgs=1)
@@ -50,40 +63,18 @@ def test_a_wrong_rule_in_the_reference_is_reported(judge: ServerJudge, monkeypat
     assert judge.decide(builder.trace(), 0).kind == "stream.state.messages"
 
 
-def test_a_known_bug_of_the_server_is_counted_and_not_reported(judge: ServerJudge) -> None:
-    """nats-server reads an expected sequence of 2^64 as 0."""
-    builder = TraceBuilder()
-    builder.create()
-    builder.publish("%.a", headers={"Nats-Expected-Last-Sequence": str(1 << 64)})
-    assert (judge.decide(builder.trace(), 0).failure, judge.known) == ("", {"header-overflow": 1})
-
-
-@pytest.mark.parametrize(
-    ("name", "bug"),
-    [
-        ("counter-sources-without-acks", "counter-sources-invalid"),
-        ("mirror-keeps-never-ttl", "copied-never-ttl"),
-        ("late-ack-on-work-queue", "ack-after-reset"),
-        ("filter-removed-and-inspected", "filter-removed"),
-        ("filter-set-to-null", "filter-removed"),
-    ],
-)
-def test_known_bug_that_changes_only_a_count_is_recognised(judge: ServerJudge, name: str, bug: str) -> None:
-    """No reply shows these bugs."""
-    found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
-    assert (judge.decide(found, 0).failure, judge.known) == ("", {bug: 1})
-
-
-def test_known_difference_that_changes_only_an_error_description_is_recognised(judge: ServerJudge) -> None:
-    """An update has two errors with the same code, and only refjs regards the first one as an error."""
-    found = read(Path(__file__).with_name("found") / "reference-republish-space-with-second-error.json")
-    assert (judge.decide(found, 0).failure, judge.known) == ("", {"republish-space": 1})
+def test_each_excuse_shows_its_exact_symptom(judge: ServerJudge) -> None:
+    """A release that fixes one of these bugs must also lose its line in ``reference_excuses.jsonl``."""
+    excuses = load_excuses()
+    with ThreadPoolExecutor(len(excuses)) as pool:
+        failures = pool.map(lambda each: judge.decide(each.trace, 0).failure, excuses)
+    assert [*map(extract_symptom, failures)] == [each.symptom for each in excuses]
 
 
 def test_wrong_error_description_in_the_reference_is_reported(
     judge: ServerJudge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No known bug explains a description on which the core and nats-server agree."""
+    """The descriptions of errors are compared too."""
     monkeypatch.setattr(Server, "update_stream", lambda *_: ApiError(10052, "another description"))
     builder = TraceBuilder()
     builder.create(storage="memory")
@@ -104,13 +95,13 @@ def test_wrong_error_description_in_the_reference_is_reported(
 def test_race_between_timers_is_not_reported_as_a_difference(judge: ServerJudge, name: str) -> None:
     """Two timers are due at nearly the same time, and nats-server fires one of them late."""
     found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
-    assert (judge.decide(found, 0).failure, judge.known) == ("", {})
+    assert judge.decide(found, 0).failure == ""
 
 
 def test_late_expiry_of_a_new_copy_is_not_reported_as_a_difference(judge: ServerJudge) -> None:
     """nats-server connects a source up to 200 ms later than the reference, so the first copy also expires later."""
     found = read(Path(__file__).with_name("found") / "reference-copy-expires-while-source-connects.json")
-    assert (judge.decide(found, 0), judge.known) == (Verdict(found), {})
+    assert judge.decide(found, 0) == Verdict(found)
 
 
 def test_late_expiry_of_a_message_id_is_not_reported_as_a_difference(judge: ServerJudge) -> None:
@@ -123,7 +114,7 @@ def test_late_expiry_of_a_message_id_is_not_reported_as_a_difference(judge: Serv
     builder.ask("CONSUMER.MSG.NEXT.%S.C", {"expires": 145_000_000}, "pull")
     builder.wait(300)
     builder.publish("%.a", headers={"Nats-Msg-Id": "b"})
-    assert (judge.decide(builder.trace(), 0), judge.known) == (Verdict(builder.trace()), {})
+    assert judge.decide(builder.trace(), 0) == Verdict(builder.trace())
 
 
 class StalledComparison(ServerComparison):
@@ -169,7 +160,6 @@ def test_fast_batch_message_with_two_faults_and_the_right_last_id_gets_the_batch
         traces.append(builder.trace())
     verdicts = [each.decide(trace, 0) for trace in traces for each in (JUDGE, judge)]
     assert {(each.failure, len(each.judged.steps)) for each in verdicts} == {("", 3)}
-    assert not judge.known
 
 
 @pytest.mark.req("CON-PRI-008", "CON-PRI-009")
@@ -225,7 +215,6 @@ def assert_server_and_core_match_the_reference(judge: ServerJudge, traces: list[
     with ThreadPoolExecutor(4) as pool:
         assert list(pool.map(judge.decide, traces, range(len(traces)))) == expected
     assert [JUDGE.decide(trace, 0) for trace in traces] == expected
-    assert not judge.known
 
 
 @pytest.mark.req("CON-ACK-013", "CON-PRI-002")
@@ -297,7 +286,6 @@ def test_consumer_limits_below_the_consumer_of_a_copy_are_refused(judge: ServerJ
         verdicts += pool.map(judge.decide, traces, range(len(traces)))
     assert [(number, each.failure) for number, each in enumerate(verdicts) if each.failure] == []
     assert {len(each.judged.steps) for each in verdicts} == {2 + len(updates)}
-    assert not judge.known
 
 
 @pytest.mark.parametrize("copy", [{"mirror": {"name": "%S"}}, {"sources": [{"name": "%S"}]}], ids=["mirror", "source"])
@@ -314,4 +302,4 @@ def test_limits_refused_for_a_removed_copy_are_a_known_bug(
     builder.wait(100)
     builder.update(consumer_limits={"inactive_threshold": SECOND})
     assert JUDGE.decide(builder.trace(), 0) == Verdict(builder.trace())
-    assert (judge.decide(builder.trace(), 0).failure, judge.known) == ("", {"removed-copy-blocks-limits": 1})
+    assert "change to limits violates consumers: JS_" in judge.decide(builder.trace(), 0).failure

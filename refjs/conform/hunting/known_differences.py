@@ -64,7 +64,7 @@ def load_known_differences() -> Sequence[KnownDifference]:
 
 def find_known_difference(deviation: TraceDeviation) -> KnownDifference | None:
     """Return the stored difference that has the trace of ``deviation`` and each of its symptoms, or None."""
-    steps, symptoms = _outline_trace(deviation.trace, [deviation.mismatch, *deviation.later])
+    steps, symptoms = outline_trace(deviation.trace, [deviation.mismatch, *deviation.later])
     return next((each for known, each in _index_by_steps().get(steps, ()) if symptoms <= known), None)
 
 
@@ -82,12 +82,13 @@ def reduce_to_symptom(mismatch: Mismatch) -> Mismatch:
 def _index_by_steps() -> Mapping[str, Sequence[tuple[frozenset[str], KnownDifference]]]:
     index: dict[str, list[tuple[frozenset[str], KnownDifference]]] = {}
     for each in load_known_differences():
-        steps, symptoms = _outline_trace(each.trace, each.symptoms)
+        steps, symptoms = outline_trace(each.trace, each.symptoms)
         index.setdefault(steps, []).append((symptoms, each))
     return index
 
 
-def _outline_trace(trace: Trace, mismatches: Sequence[Mismatch]) -> _Outline:
+def outline_trace(trace: Trace, mismatches: Sequence[Mismatch]) -> _Outline:
+    """Return a trace and its symptoms in a form that is the same for other lanes, times and names."""
     steps = [{**msgspec.to_builtins(step), "at": 0, "takes": 0} for step in trace.steps]
     # The lane of a fast batch is its reply subject, which tells the server what to do.
     lanes = dict.fromkeys(step["lane"] for step in steps if step.get("lane") and not step["lane"].endswith("$FI"))
