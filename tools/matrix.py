@@ -28,7 +28,8 @@ from benchmarks.generated import put
 from refjs.conform import catalogue
 from refjs.conform.catalogue import ID, CatalogueError, Requirement
 from refjs.conform.releases import RECORD
-from tools import release_page
+from refjs.models.proofs.theorems import THEOREMS
+from tools import release_page, rule_links
 
 ROOT: Final = Path(__file__).parents[1]
 TARGET: Final = "build/matrix.md"
@@ -348,11 +349,17 @@ def _line(*cells: str) -> str:
 # --- the command -------------------------------------------------------------------------------------------------
 
 
+def list_links(root: Path, known: Catalogue, found: Iterable[Citation]) -> list[rule_links.Link]:
+    """Return the functions of the reference, the vectors and the theorems of all rules."""
+    vectors = [rule_links.Link(each.cited, "Vectors", each.name, each.place) for each in found if each.kind == "vector"]
+    rules = {name: each.requirements for name, each in known.properties.items()}
+    return [*rule_links.list_reference_links(root), *vectors, *rule_links.list_theorem_links(THEOREMS, rules)]
+
+
 def render_reference_share(root: Path, matrix: Matrix) -> str:
     """Return a sentence that counts the stream and consumer rules that the reference's code cites."""
     rules = {row.rule.id for row in matrix.rows if re.match("(STR|CON)-(?!API-)", row.rule.id)}
-    modules = (path for path in (root / "refjs" / "reference").glob("*.py") if path.stem != "__init__")
-    cited = rules & {each for path in modules for each in re.findall(r"[A-Z]+-[A-Z]+-\d+", path.read_text("utf-8"))}
+    cited = rules & {link.rule for link in rule_links.list_reference_links(root)}
     share = f"{len(cited)} of the {len(rules)} stream and consumer rules ({100 * len(cited) // len(rules)} %)"
     return f"The reference implements {share}, some of them only in part."
 
@@ -365,7 +372,8 @@ def main(arguments: list[str], root: Path = ROOT) -> int:
     )
     check = parser.parse_args(arguments).check
     try:
-        matrix = build(read(root), citations(root))
+        known, found = read(root), list(citations(root))
+        matrix = build(known, found)
     except (CatalogueError, MatrixError) as error:
         print(error, file=sys.stderr)
         return 1
@@ -376,7 +384,12 @@ def main(arguments: list[str], root: Path = ROOT) -> int:
     print(f"{len(matrix.rows)} requirements: {len(matrix.rows) - len(uncovered)} covered, {len(uncovered)} uncovered")
     print(f"written: {TARGET}")
     old = {path: path.read_text(encoding="utf-8") for path in sorted((root / SUMMARY).parent.glob("*.md"))}
-    new = {path: with_anchors(text) for path, text in old.items()}
+    links = list_links(root, known, found)
+    linked = {link.rule for link in links}
+    new = {path: rule_links.link_rule_names(with_anchors(text), linked) for path, text in old.items()}
+    if (page := root / rule_links.PAGE).exists():
+        old[page] = page.read_text(encoding="utf-8")
+        new[page] = put(old[page], "list", rule_links.format_links(known.rules.values(), links))
     new[root / SUMMARY] = put(new[root / SUMMARY], "matrix", render_summary(matrix))
     if (evidence := root / "docs" / "evidence" / "README.md").exists():
         old[evidence] = evidence.read_text(encoding="utf-8")

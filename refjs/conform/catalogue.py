@@ -27,8 +27,9 @@ def catalogue_directory(package: Path) -> Path:
 
 INSTALLED: Final = catalogue_directory(Path(__file__).parent)
 _ANCHOR: Final = r'(?:<a id="[^"]*"></a>)?'
-_ITEM: Final = re.compile(rf"- {_ANCHOR}\*\*({ID.pattern})\*\* +(.*)")
-_ROW: Final = re.compile(rf"\| {_ANCHOR}({ID.pattern}) \|(.*)\|")
+_LINK_END: Final = r"(?:\]\([^)]*\))?"
+_ITEM: Final = re.compile(rf"- {_ANCHOR}\[?\*\*({ID.pattern})\*\*{_LINK_END} +(.*)")
+_ROW: Final = re.compile(rf"\| (?:{_ANCHOR}|<a [^>]*></a>\[)({ID.pattern}){_LINK_END} \|(.*)\|")
 _BELOW: Final = "\n  - "
 _HEADING: Final = re.compile(r"#+ +(.*)")
 _SOURCE: Final = re.compile(r" — source: (.*)$")

@@ -83,7 +83,7 @@ def test_error_table_row_is_parsed_as_a_rule() -> None:
 def test_every_rule_of_the_catalogue_is_read(file: str) -> None:
     """Each line that looks like a rule is parsed. Otherwise, a rule with a malformed ID would be silently lost."""
     text = (SPEC / file).read_text()
-    looking_so = re.findall(r"^(?:- (?:<a [^>]*></a>)?\*\*|\| (?:<a [^>]*></a>)?ERR-)", text, re.MULTILINE)
+    looking_so = re.findall(r"^(?:- (?:<a [^>]*></a>\[?)?\*\*|\| (?:<a [^>]*></a>\[?)?ERR-)", text, re.MULTILINE)
     assert len(catalogue.parse_rules(text, file)) == len(looking_so)
 
 
@@ -230,3 +230,23 @@ def test_matrix_lists_covered_and_uncovered_rules(repository: Path) -> None:
     assert "| `test_a.py::test_x` | `STR-DUP-001/1` | `P6` | 2.11 |" in text
     assert "- STR-DUP: 002\n- STR-FST: 001\n" in text
     assert "| [streams.md](streams.md) | 3 | 1 | 1 | 1 | 1 | 2 |" in (repository / "docs/spec/README.md").read_text()
+
+
+def test_rule_links_to_its_function_its_vector_and_its_theorems(repository: Path) -> None:
+    """The links do not change how a rule is parsed, and a rule without any gets no link."""
+    page, streams = repository / "docs/lists/rule-links.md", repository / "docs/spec/streams.md"
+    for folder in (page.parent, repository / "refjs/reference"):
+        folder.mkdir()
+    page.write_text("<!-- begin generated: list -->\n<!-- end generated: list -->\n")
+    (repository / "refjs/reference/s.py").write_text("class S:\n    def find(self):\n        pass  # STR-DUP-001\n")
+    (repository / "docs/spec/properties.md").write_text(PROPERTIES_TEXT.replace(", STR-FST-001", ""))
+
+    assert matrix.main([], repository) == 0
+    [row] = [line for line in page.read_text().splitlines() if 'id="STR-DUP-001"' in line]
+    assert "[`s.S.find`](../../refjs/reference/s.py) | [`STR-DUP-001/1`](../../refjs/conform/vectors/dup.json)" in row
+    assert "](../../models/proofs/theorems/publishing.py)" in row
+    text = streams.read_text()
+    assert "[**STR-DUP-001**](../lists/rule-links.md#STR-DUP-001)" in text
+    assert "rule-links.md#STR-FST-001" not in text
+    assert catalogue.parse_rules(text, "streams.md") == catalogue.parse_rules(SPEC_TEXT, "streams.md")
+    assert (matrix.main([], repository), streams.read_text()) == (0, text)

@@ -12,7 +12,7 @@ from refjs.core.errors.table import ApiError
 
 CATALOGUE = Path(__file__).parents[3] / "docs" / "spec" / "errors.md"
 ROW = re.compile(
-    r"^\| (?:<a [^|]*></a>)?ERR-(\d+) \| (?P<code>\d+) \| (?P<status>\d+) \| (?P<name>\w+) \| (?P<text>.*?) \| ",
+    r"^\| [^|]*ERR-(\d+)[^|]* \| (?P<code>\d+) \| (?P<status>\d+) \| (?P<name>\w+) \| (?P<text>.*?) \| ",
     re.MULTILINE,
 )
 RENAMED = {"CLUSTER_UN_SUPPORT_FEATURE": "CLUSTER_UNSUPPORTED_FEATURE", "STREAM_GENERAL_ERROR": "STREAM_GENERAL"}
