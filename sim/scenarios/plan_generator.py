@@ -446,7 +446,7 @@ def _generate_fast_and_slow_clients(rng: Rng, servers: int) -> tuple[Action, ...
 
 def _generate_late_consumer(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate a consumer that starts within the backlog of another one, and whose client arrives even later."""
-    (stream, *_), (early, late), at_ms = _STREAMS, _CONSUMERS, BEGIN_MS + rng.between(300, 1_200)
+    (stream, *_), (early, late), at_ms = _STREAMS, _CONSUMERS, BEGIN_MS + rng.between(700, 2_000)
     policy = pick_one(rng, (*["last_per_subject"] * 4, "last", "new", "all", "by_start_sequence"))
     start = {"opt_start_seq": random_log_uniform(rng, 50)} if policy == "by_start_sequence" else {}
     config: dict[str, object] = {"retention": pick_one(rng, ("interest", "interest", "interest", "limits"))}
@@ -457,7 +457,7 @@ def _generate_late_consumer(rng: Rng, servers: int) -> tuple[Action, ...]:
         *(Publish(0, f"p{n}", 30, 20 * n, stream=stream, subject=f"{stream.lower()}.{_TOKENS[n - 1]}") for n in (1, 2)),
         Work(0, "q1", 3, work_ms=40, stream=stream, consumer=early),
         AddConsumer(at_ms, stream, late, shared | start | {"deliver_policy": policy}),
-        Work(at_ms + pick_one(rng, (0, 2_000, 2_000)), "q2", stream=stream, consumer=late),
+        Work(at_ms + 2_000, "q2", stream=stream, consumer=late),
         Inspect(0, "i1", 200, stream),
     )
 

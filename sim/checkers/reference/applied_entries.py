@@ -29,7 +29,7 @@ def compare_entry(change: Change, replay: Replay) -> Iterator[Compared]:
     stream = replay.stream
     inner = entry.entry if isinstance(entry, ForConsumer) else entry
     kind, repeats = type(inner).__name__, inner.repeats or () if isinstance(inner, Deliver) else ()
-    yield f"result of {kind}", tuple(list_results(change.outcome, repeats)), tuple(results)
+    yield f"result of {kind}", tuple(_list_results(change.outcome, repeats)), tuple(results)
     if not change.emptied:
         yield f"messages that {kind} removed", sorted(each.seq for each in change.removed), sorted(set(replay.removed))
     yield f"sequences after {kind}", (store.first_seq, store.last_seq), (stream.first_seq, stream.last_seq)
@@ -39,6 +39,8 @@ def compare_entry(change: Change, replay: Replay) -> Iterator[Compared]:
         names = [*change.replica.consumers | replay.consumers]
     if change.position % _EVERY_FOR_BYTES == 0 or len(store) < _EVERY:
         yield "bytes", store.bytes, stream.total_bytes()
+    if created in change.replica.consumers and created in replay.consumers:
+        yield _compare_needed_messages(change.replica.consumers[created], replay.consumers[created])
     for name in names:
         here, there = (
             _describe_consumer(change.replica.consumers.get(name)),
@@ -49,17 +51,24 @@ def compare_entry(change: Change, replay: Replay) -> Iterator[Compared]:
             yield label, here.get(field), there.get(field)
 
 
-def list_results(outcome: GroupOutcome, repeats: Container[int] = ()) -> list[object]:
+def _compare_needed_messages(consumer: Consumer, model: ModelConsumer) -> Compared:
+    """Return what an interest stream would keep for a new consumer, which only a rare order of acks reveals."""
+    matching = [each for each in model.stream.messages if model.config.accepts(each.subject)]
+    here = tuple(each.seq for each in matching if consumer.awaits(each.seq))
+    return f"{START} {model.name}, needed messages", here, tuple(each.seq for each in matching if model.needs(each))
+
+
+def _list_results(outcome: GroupOutcome, repeats: Container[int] = ()) -> list[object]:
     """Return the results in the form of ``Replay.apply``, which leaves out the repeated deliveries."""
     match outcome:
         case Stored():
             return [describe_message(outcome.message.seq, outcome.message.subject, outcome.message.body)]
         case PublishOutcomes():
-            return [result for each in outcome.outcomes for result in list_results(each)]
+            return [result for each in outcome.outcomes for result in _list_results(each)]
         case BatchStored():
-            return [result for each in outcome.messages for result in list_results(each)]
+            return [result for each in outcome.messages for result in _list_results(each)]
         case Removed():
-            return [result for each in outcome.markers for result in list_results(each)]
+            return [result for each in outcome.markers for result in _list_results(each)]
         case Duplicate():
             return [f"a duplicate of {outcome.seq}"]
         case Refused():
