@@ -118,7 +118,7 @@ class ReferenceJudge:
         term = self._terms.get(group)
         if term is None or term.replica != id(host.replica):
             term = self._terms[group] = Term(host, self._totals[host.name], self._record_differences)
-            self._responses.requests.batches.clear()
+            self._responses.requests.doubt_batches()
         if term.replay is None and not term.obstacle and may_start and not (host.pause.is_on and host.pause.applies):
             self._start_model(term, host)
             term.record(self._compare_interrupted_entries(term, host))
@@ -178,7 +178,7 @@ class ReferenceJudge:
         if change.removed:
             term.removed_at = self._history.now
         if isinstance(change.entry, Adopt):
-            self._responses.requests.batches.clear()
+            self._responses.requests.doubt_batches()
         if term.replay is None:
             term.totals.skipped[term.obstacle or "a new leader"] += 1
             term.removals = LongRemovals(host, has_missed_entries=True)

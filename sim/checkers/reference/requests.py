@@ -42,8 +42,9 @@ class OpenRequests:
         self._open: dict[Subject, tuple[Request | None, int]] = {}
         """The number of requests with each reply subject. If there are several, no response can be paired."""
         self._latest: Message | None = None
-        self.batches: dict[bytes, list[Request]] = {}
+        self._batches: dict[bytes, list[Request]] = {}
         """The messages of the atomic batches, by their ID."""
+        self._doubtful: set[bytes] = set()
 
     def add(self, message: Message, now: Nanos) -> None:
         """Remember a publish or an API request."""
@@ -53,7 +54,7 @@ class OpenRequests:
             return
         self._latest, request = message, Request(now, Message(subject, reply, message.header_size, message.body))
         if message.header_size and (batch_id := headers.get(message.headers(), _BATCH_ID)):
-            self.batches.setdefault(batch_id, []).append(request)
+            self._batches.setdefault(batch_id, []).append(request)
         if reply:
             self._open[reply] = (None, self._open[reply][1] + 1) if reply in self._open else (request, 1)
             if len(self._open) > _OPEN_MAX:
@@ -66,9 +67,17 @@ class OpenRequests:
             self._open[reply] = None, count - 1
         return request
 
+    def doubt_batches(self) -> None:
+        """Stop judging the batches so far, because a new leader or an update may have abandoned any of them."""
+        self._doubtful.update(self._batches)
+        self._batches.clear()
+
     def list_batch_up_to(self, request: Request) -> list[Request]:
         """Return ``request`` and the earlier messages of its atomic batch."""
-        batch = self.batches.get(headers.get(request.message.headers(), _BATCH_ID) or b"", [])
+        batch_id = headers.get(request.message.headers(), _BATCH_ID) or b""
+        if batch_id in self._doubtful:
+            raise UnmodelledError("a batch that may have been abandoned")
+        batch = self._batches.get(batch_id, [])
         return next((batch[: at + 1] for at, each in enumerate(batch) if each is request), [request])
 
 
