@@ -546,7 +546,8 @@ class StreamLog(Log[GroupEntry]):
 
     def _roll_segment(self, most: int) -> None:
         segments, stream = self._segments, self.replica.stream
-        if not self._sparse and not self._states_due:
+        # Without new entries, moved messages alone could fill one sparse segment after another.
+        if not self._sparse and not self._states_due and segments.next_index != self._checkpoint_index:
             self._sparse, self._emptied_to = segments.usage.next_segment_to_compact(), 0
         paging.save_all(stream.store)
         segments.usage.record_end_index_and_seq(segments.number, segments.next_index, stream.store.last_seq)
