@@ -489,3 +489,16 @@ def test_repeated_create_that_follows_an_uncommitted_deletion_creates_the_stream
 
     assert client.api("STREAM.CREATE.S", CONFIG).get("error") is None
     assert "config" in client.api("STREAM.INFO.S")
+
+
+@pytest.mark.req("CON-SRC-005", "CON-RST-001")
+def test_repeated_create_of_a_sourcing_consumer_selects_the_last_messages_again() -> None:
+    """The request resets the consumer, and a reset applies ``last_per_subject`` again."""
+    client = cluster().connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+    config = {"durable_name": "C", "sourcing": True, "deliver_policy": "last_per_subject", "filter_subject": "s"}
+    client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
+    for _ in range(3):
+        client.store("s", b"x")
+    again = client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config | {"description": "again"}})
+    assert again["num_pending"] == 1

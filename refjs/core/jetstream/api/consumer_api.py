@@ -17,12 +17,12 @@ from refjs.core.api_json.consumer_requests import (
 from refjs.core.api_json.fields import is_empty_request
 from refjs.core.consumer import config as rules
 from refjs.core.consumer import sourcing
-from refjs.core.consumer.entries import Reset
 from refjs.core.engine.engine import Engine
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api import offline_consumers
 from refjs.core.jetstream.api.account_streams import AccountStreams
+from refjs.core.jetstream.api.consumer_control import build_reset_entry
 from refjs.core.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.core.jetstream.api.request import ApiRequest
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
@@ -259,7 +259,7 @@ class ConsumerApi:
         create = CreateConsumer(name, encode_config(config), stream.timestamp())
         if config.sourcing and known is not None:
             stream.propose(create)
-            stream.propose(ForConsumer(name, Reset(0, stream.timestamp())), answer)  # CON-SRC-005
+            stream.propose(ForConsumer(name, build_reset_entry(stream, config, 0)), answer)  # CON-SRC-005
         else:
             stream.propose(create, answer)
 

@@ -19,7 +19,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import ForConsumer
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.stream.search import first_seq_since_time
-from refjs.core.types.config import DeliverPolicy
+from refjs.core.types.config import ConsumerConfig, DeliverPolicy
 from refjs.core.types.units import Seq
 
 
@@ -74,13 +74,14 @@ class ConsumerControl:
             )
             request.answer(answers.encode_consumer_reset_response(host.info(), begin, self._engine.profile), block)
 
-        stream.propose(ForConsumer(host.name, self._build_reset_entry(stream, host, seq)), answer)
+        stream.propose(ForConsumer(host.name, build_reset_entry(stream, host.consumer.config, seq)), answer)
 
-    def _build_reset_entry(self, stream: StreamHost, host: ConsumerHost, seq: Seq) -> Reset:
-        """Return the entry for a reset. A ``last_per_subject`` consumer skips the older values again."""
-        has_history = stream.replica.stream.config.max_msgs_per_subject != 1
-        skips = has_history and host.consumer.config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT
-        return Reset(seq, stream.timestamp(), to_latest=skips)
+
+def build_reset_entry(stream: StreamHost, config: ConsumerConfig, seq: Seq) -> Reset:
+    """Return the entry for a reset. A ``last_per_subject`` consumer skips the older values again."""
+    has_history = stream.replica.stream.config.max_msgs_per_subject != 1
+    skips = has_history and config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT
+    return Reset(seq, stream.timestamp(), to_latest=skips)
 
 
 def _check_reset_allowed(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:
