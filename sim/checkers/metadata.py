@@ -16,6 +16,7 @@ from sim.checkers.evidence import (
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
+from sim.world.setup import Setup
 
 M1: Final = "a stream or consumer whose creation was acknowledged does not disappear"
 M2: Final = "only one of several conflicting create requests succeeds, and identical requests all succeed"
@@ -171,9 +172,9 @@ def _check_placement(evidence: Evidence, stream: str, servers: Sequence[str], te
         for tag in terms.tags
         if tag not in evidence.tags.get(server, ())
     ]
-    prefix = "" if evidence.plan is None or evidence.plan.setup is None else evidence.plan.setup.unique_tag.lower()
-    zones = [tag.lower() for each in servers for tag in evidence.tags.get(each, ()) if tag.lower().startswith(prefix)]
-    if prefix and len(set(zones)) < len(zones) and not any(tag.startswith(prefix) for tag in terms.tags):
+    setup = (evidence.plan and evidence.plan.setup) or Setup()
+    zones, prefix = {setup.zones.get(each, each) for each in servers}, setup.unique_tag.lower()
+    if len(zones) < len(set(servers)) and not any(tag.startswith(prefix) for tag in terms.tags):
         expected.append(f"replicas on servers whose tags {prefix}* differ")
     asked = [each for each in evidence.requests if each.record.target == stream and each.record.stream == terms]
     request = str(asked[-1]) if asked else f"placement of {stream}"

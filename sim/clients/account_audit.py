@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import Final, final
 
 import msgspec
@@ -10,6 +11,7 @@ import msgspec
 from refjs.core.errors import table
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.wire.client import MsgReceived
 from sim.clients.account_terms import (
     OWN_SUBJECTS,
     SUPPLIED_SUBJECTS,
@@ -20,18 +22,19 @@ from sim.clients.account_terms import (
     draw_stream_shape,
     draw_terms,
 )
-from sim.clients.application import Application
+from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.requester import Object, Requester, RunOverError, UnexpectedResponseError, error_code, expect_equal
-from sim.clients.session import Dialer, Session
+from sim.clients.session import Answer, Dialer, Session
 from sim.histories.records import Action, Outcome, Quieted, Requested, VectorPlayed
 from sim.plans.actions import ADMINISTRATOR
 from sim.world import realm
+from sim.world.world import NEVER
 
 _RECOVERY_NS: Final[Nanos] = 19 * SECOND
 """The time after the last fault from which the rounds are judged. It allows for two elections."""
 _SPREAD_NS: Final[Nanos] = 300 * MILLISECOND
 """The time in which a change, a subscription or a message reaches every server."""
-_CREATIONS: Final = 4
+_CREATIONS: Final = 3
 _CONSUMERS: Final = 4
 
 
@@ -147,17 +150,34 @@ class AccountAudit:
             else:
                 existing.append(StreamShape(each.config.num_replicas, each.config.storage, each.config.max_bytes))
         for _ in range(_CREATIONS):
-            self._number += 1
-            name, shape = f"A{self._number}", draw_stream_shape(self._rng, len(self._app.servers))
-            refusals, limits = terms.list_refusals(shape, existing), terms.find_limits(shape)
-            _expect_result(requester, f"STREAM.CREATE.{name}", {"name": name, **shape._asdict()}, refusals)
-            if refusals or limits is None:
+            shape = draw_stream_shape(self._rng, len(self._app.servers))
+            names, limits = self._create_streams_at_once(terms, shape, existing), terms.find_limits(shape)
+            if not names or limits is None:
                 continue
-            existing.append(shape)
+            name = names[0]
             for count in range(self._rng.below(_CONSUMERS + 1)):
                 refusals = {table.MAXIMUM_CONSUMERS_LIMIT.code} if 0 < limits.consumer <= count else set()
                 body: Object = {"stream_name": name, "config": {"durable_name": f"c{count}"}}
                 _expect_result(requester, f"CONSUMER.CREATE.{name}.c{count}", body, refusals)
+
+    def _create_streams_at_once(self, terms: Terms, shape: StreamShape, existing: list[StreamShape]) -> list[str]:
+        """Request some equal streams without waiting, and return those that were created. Add them to ``existing``."""
+        world, session, answers = self._app.world, self._sessions[-1], dict[str, Answer]()
+        names, expected = [f"A{self._number}x{len(existing)}x{n}" for n in range(self._rng.between(1, 3))], 0
+        for name in names:
+            body, done = msgspec.json.encode({"name": name, **shape._asdict()}), partial(answers.__setitem__, name)
+            session.request(f"$JS.API.STREAM.CREATE.{name}".encode(), body, done, timeout_ns=API_TIMEOUT_NS)
+            if not terms.list_refusals(shape, existing):
+                existing.append(shape)
+                expected += 1
+        if not world.wait(NEVER, lambda: len(answers) == len(names)):
+            raise RunOverError
+        codes = {name: error_code(each.payload) for name, each in answers.items() if isinstance(each, MsgReceived)}
+        created, what = [name for name in names if codes.get(name) == 0], f"{len(names)} of {shape} under {terms}"
+        expect_equal(f"the streams created from {what}", str(len(created)), str(expected))
+        is_explained = len(codes) == len(names) and set(codes.values()) <= {0, *terms.list_refusals(shape, existing)}
+        expect_equal(f"a limit behind each of the results {codes} for {what}", is_explained, wanted=True)
+        return created
 
     def _delete_stream(self, requester: Requester, name: str) -> None:
         history, operation = self._app.history, self._app.history.number()

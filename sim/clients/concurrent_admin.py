@@ -25,6 +25,7 @@ from sim.clients.session import Answer, Session
 from sim.clients.stream_probe import ADVISORIES, StreamProbe
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Meddle
+from sim.plans.plan import plan_of
 from sim.world.world import EPOCH_NS
 
 T = TypeVar("T")
@@ -154,7 +155,8 @@ class ConcurrentAdmin:
     def start(self) -> None:
         """Send the conflicting API requests, record a hash of the responses, and check that the streams work."""
         world, action = self._app.world, self._action
-        since = world.now
+        since, plan = world.now, plan_of(self._app.history)
+        self._probe.zones = {} if plan is None or plan.setup is None else plan.setup.zones
         for number, session in enumerate(self._sessions):
             session.make_inbox_unique(number)
             session.connect_with_retries()

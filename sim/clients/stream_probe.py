@@ -133,6 +133,8 @@ class StreamProbe:
         self._requester = requester
         self._servers = servers
         self._own = own
+        self.zones: dict[str, str] = {}
+        """The tag of each server in which the replicas of a stream must differ."""
         self._advised: dict[str, _Advisory] = {}
         """The most recent advisory on each subject."""
         self._malformed = ""
@@ -157,6 +159,8 @@ class StreamProbe:
             expect_equal(
                 f"all replicas of {name} to be current", reported.cluster.are_all_replicas_current, wanted=True
             )
+            zones = [self.zones.get(server, server) for server in reported.cluster.servers]
+            expect_equal(f"the number of zones that hold {name}", len(set(zones)), len(zones))
             for pattern in reported.config.subjects if name in self._own else ():
                 subject = pattern.replace("*", "last")
                 stored = decode_response_or_raise(

@@ -38,7 +38,7 @@ from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import MILLION, RETRANSMIT_NS, Network
 from sim.world.releases import Release
-from sim.world.server import Server
+from sim.world.server import ProcessState, Server
 from sim.world.settings import AccountSettings, Settings, TraceSettings
 from sim.world.setup import Setup, server_name
 from sim.world.world import World
@@ -266,6 +266,8 @@ class JetStreamCluster(Served):
         final_state.record_final_state(self.history, self._running_brokers(), self._applied_index)
         for machine in self._machines.values():
             machine.check_state_and_leaks()
+            if machine.server.life is ProcessState.RUNNING:
+                machine.judge.record_overdue_timers(machine.server.now())
             machine.judge.record_totals()
         self.auditor.check_confirmed_acks_in_log()
 

@@ -47,7 +47,7 @@ from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import MILLION, Network
 from sim.world.releases import Release
-from sim.world.server import Machine, Server
+from sim.world.server import Machine, ProcessState, Server
 from sim.world.settings import Settings, TraceSettings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
@@ -260,6 +260,8 @@ class StandaloneServer(Served):
         for broker in self._running_brokers().values():
             broker.check_invariants()
         self._machine.check_disk_recovery()
+        if self._server.life is ProcessState.RUNNING:
+            self._machine.judge.record_overdue_timers(self._server.now())
         self._machine.judge.record_totals()
         for host in self._machine.stream_hosts():
             self._auditor.compare_replica_states(self._server.name, host.assignment.group, 0, host.replica)

@@ -41,6 +41,8 @@ _ELECTED_MS: Final = 2_500
 _READY_MS: Final = BEGIN_MS + 600
 """The time by which the publishers of a copied stream have started."""
 _STEPS: Final = 60
+_REQUESTS: Final = (0, 2, 4, 8, 12)
+"""The numbers of changes to a stream. Many faults need one change to follow another."""
 
 Request = tuple[str, Config]
 
@@ -119,7 +121,7 @@ def _generate_client_with_stream(rng: Rng, name: str, servers: int, base: Config
     assert stream is not None, "the base configuration is valid"
     consumers = tuple(_generate_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
     action = replace(action, consumers=consumers, headers=options.random_header_sets(rng, stream))
-    requests = tuple(_generate_change_request(rng, action, stream) for _ in range(rng.below(5)))
+    requests = tuple(_generate_change_request(rng, action, stream) for _ in range(pick_one(rng, _REQUESTS)))
     return replace(action, requests=requests, keys=pick_one(rng, (1, 3, 3, 7)), padding=pick_one(rng, (0, 10, 300)))
 
 

@@ -38,6 +38,11 @@ def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         )
         faults.append(kinds[rng.below(len(kinds))])
         at += rng.between(3_000, 10_000)
+    clients = None if rng.below(2) else ()  # Without the workload, a run takes a third of the time.
     return Plan(
-        _HEAL_MS, _END_MS, tuple(faults), setup=Setup(routes_end=rng.below(2) == 0, without_jetstream=rng.below(2))
+        _HEAL_MS,
+        _END_MS,
+        tuple(faults),
+        clients,
+        setup=Setup(routes_end=rng.below(2) == 0, without_jetstream=rng.below(2)),
     )

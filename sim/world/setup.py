@@ -103,6 +103,12 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return tuple(server_name(number) for number in range(1, self.servers + 1))
 
     @property
+    def zones(self) -> dict[str, str]:
+        """The tag of each server that starts with ``unique_tag``, in lower case."""
+        prefix, tags = self.unique_tag.lower(), [(name, tag.lower()) for name in self.tags for tag in self.tags[name]]
+        return {name: tag for name, tag in reversed(tags) if prefix and tag.startswith(prefix)}
+
+    @property
     def names_without_jetstream(self) -> tuple[str, ...]:
         """The names of the servers without JetStream: ``core1``, ``core2`` and so on."""
         return tuple(f"core{number}" for number in range(1, self.without_jetstream + 1))

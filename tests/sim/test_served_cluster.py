@@ -14,7 +14,7 @@ from sim.checkers.verdict import Kind
 from sim.deployments.cluster_member import Member
 from sim.faults import Fault, Kill, Move, Partition, Pause, PowerFailure
 from sim.histories.records import Mark, Marked, VectorPlayed
-from sim.plans.actions import AddConsumer, AddStream, Delete, Publish
+from sim.plans.actions import AddConsumer, AddStream, Delete, Publish, Vary
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Cluster, Run, run
@@ -142,3 +142,17 @@ def test_terms_that_a_server_ignores_are_a_violation(bug: Patch) -> None:
     """One of the rounds fails."""
     with apply_mutants(mutant_from_patch(bug)):
         assert any(each.came for each in audit_accounts())
+
+
+@needs_patching
+@pytest.mark.req("STR-SCH-006")
+def test_schedule_that_never_fires_is_a_violation() -> None:
+    """No entry is wrong, so only the timers at the end of the run show it."""
+    headers = {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "own.done"}
+    client = Vary(1_200, "v1", 1, replicas=1, config={"allow_msg_schedules": True}, headers=(headers,))
+    plan = Plan(2_000, 10_000, (), (client,), Setup(1))
+    bug = Patch("refjs.core.jetstream.streams.scheduler", function="Scheduler._fire_due_schedules", insert="return")
+
+    assert list_violated(run(SCENARIOS["fuzz"], 1, plan)) == []
+    with apply_mutants(mutant_from_patch(bug)):
+        assert list_violated(run(SCENARIOS["fuzz"], 1, plan)) == ["P17"]

@@ -24,10 +24,11 @@ from sim.checkers.online.replica_audit import Auditor
 from sim.checkers.reference.applied_entries import compare_entry
 from sim.checkers.reference.long_removals import LongRemovals
 from sim.checkers.reference.model import START, Compared, UnmodelledError
+from sim.checkers.reference.overdue import list_overdue_timers
 from sim.checkers.reference.replay import Replay
 from sim.checkers.reference.response_judge import ResponseJudge
 from sim.checkers.reference.term import Term, Totals, can_read
-from sim.histories.records import REFERENCE, EntriesJudged
+from sim.histories.records import REFERENCE, EntriesJudged, Quieted
 from sim.world.disk import SimDisk
 
 MESSAGES_MAX: Final = 5_000
@@ -36,6 +37,7 @@ _RETRY: Final = 16
 """The number of entries between two attempts to start a model."""
 _UNREADABLE: Final = "an unreadable message"
 _READ_ERRORS: Final = (LostBodyError, LostMessage, UnreadableMessage)
+_LATE: Final[Nanos] = 4 * SECOND
 _STALLED: Final[Nanos] = 10 * SECOND
 """A removal has stalled if its leader has applied no entry of it for this long."""
 
@@ -86,6 +88,16 @@ class ReferenceJudge:
                     term.removed_at = now
                 elif now - term.removed_at > _STALLED:
                     self._stalled.add(term.group)
+
+    def record_overdue_timers(self, now: Nanos) -> None:
+        """At the end of a run, record the timers that have not fired long after the faults and the latest election."""
+        quieted = next(self._history.of(Quieted), None)
+        if quieted is None or not can_read(self._disk) or self._disk.full:
+            return
+        for term in self._terms.values():
+            host, is_settled = self._find_host(term.group), self._history.now > quieted.at + _LATE
+            if is_settled and now > term.began + _LATE and term.replay is not None and host and host.log.leads():
+                term.record(list_overdue_timers(term.replay, host.replica.stream.schedules.fired, now - _LATE))
 
     def record_totals(self) -> None:
         """Record how much of the server's work was judged, and each removal that it has left unfinished."""

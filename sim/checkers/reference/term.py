@@ -41,6 +41,7 @@ class Term:
         self.replica = id(host.replica)  # A reference to it would look like a leak.
         self.group, self.totals, self.removals = host.assignment.group, totals, LongRemovals(host)
         self._recorder, self._index = recorder, 0
+        self.began = host.engine.now
         self.replay: Replay | None = None
         self.obstacle = ""
         """Why there is no model."""

@@ -43,17 +43,17 @@ SHARES: Final = {
     "raft_fuzz": 8,
     "traces": 32,
     "vectors": 1,
-    "concurrent_admin": 6,
-    "operator_mode": 1,
+    "concurrent_admin": 8,
+    "operator_mode": 3,
     "surveys": 3,
     "corruption": 2,
     "replacement": 1,
     "maintenance": 1,
     "workloads": 6,
-    "deliveries": 1,
-    "deliveries_standalone": 1,
-    "long_operations": 1,
-    "long_operations_standalone": 1,
+    "deliveries": 3,
+    "deliveries_standalone": 2,
+    "long_operations": 3,
+    "long_operations_standalone": 3,
 }
 """The scenarios to fuzz, each with a weight that determines how often it is chosen.
 
