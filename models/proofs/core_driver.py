@@ -41,6 +41,7 @@ class CoreDriver:
     def __init__(self, config: StreamConfig, now: int) -> None:
         self._config, self._now = config, now
         self._consumer_configs: dict[str, ConsumerConfig] = {}
+        self._applied: list[tuple[str, core.Applied]] = []
         self._replica = Replica(to_core_config(config), 0, DEFAULT)
 
     def load_state(self, state: State, last_cleanup: int) -> None:
@@ -63,7 +64,7 @@ class CoreDriver:
         for each in state.pending:
             never_ends = state.config.ack_policy == "flow_control"
             consumer.pending.add(each.seq, each.consumer_seq, FLOW_CONTROL_WAIT if never_ends else each.deadline)
-            # The core omits a count of 1. Asking whether an unknown count is 1 would double the paths.
+            # The core omits a count of 1. Asking whether each unknown count is 1 would multiply the paths.
             if type(each.deliveries) is not int or each.deliveries > 1:
                 consumer.deliveries[each.seq] = each.deliveries
         for seq in state.due:
@@ -76,11 +77,31 @@ class CoreDriver:
 
     def apply(self, operation: Operation) -> Reply:
         """Apply an operation, and return its reply."""
+        consumers, self._applied, self._replica.terminated = self._replica.consumers, [], []
+        for consumer in consumers.values():
+            consumer.delivered.last_active = consumer.ack_floor.last_active = 0
+        reply = self._apply_operation(operation)
+        return reply._replace(activities=tuple(map(self._read_activity, consumers.values())))
+
+    def _read_activity(self, consumer: core.Consumer) -> operations.Activity:
+        applied = [each for name, each in self._applied if name == consumer.name]
+        terminated = [each for name, each in self._replica.terminated if name == consumer.name and each]
+        return operations.Activity(
+            consumer.name,
+            consumer.delivered.last_active,
+            consumer.ack_floor.last_active,
+            tuple(sorted((each.seq, each.consumer_seq, each.deliveries) for each in terminated)),
+            tuple(sorted(seq for each in applied for seq in each.exhausted)),
+            sum(each.freed for each in applied),
+        )
+
+    def _apply_operation(self, operation: Operation) -> Reply:
         match operation:
             case operations.Publish():
                 return self._apply_to_stream(to_publish_entry(build_message(operation, self._now)))
             case operations.Delete():
-                return self._apply_to_stream(stream_entries.DeleteMessage(operation.seq))._replace(purged=0)
+                entry = stream_entries.DeleteMessage(operation.seq, timestamp=self._now)
+                return self._apply_to_stream(entry)._replace(purged=0)
             case operations.Purge(pattern, seq, keep):
                 return self._apply_to_stream(stream_entries.Purge(pattern.encode(), seq, keep, self._now))
             case operations.Wait():
@@ -119,6 +140,7 @@ class CoreDriver:
     def _propose(self, name: str, entry: entries.ConsumerEntry) -> core.Applied:
         applied = self._replica.apply(group_entries.ForConsumer(name, entry))
         assert isinstance(applied, core.Applied)
+        self._applied.append((name, applied))
         return applied
 
     def _fire_timers(self, duration: int) -> None:

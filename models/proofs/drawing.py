@@ -30,6 +30,8 @@ from refjs.reference.consumer import SequencePair
 TICK: Final = 600 * MILLISECOND
 """The unit of the waits in a history. Every timer lies halfway between two ticks, so that a real clock is enough."""
 _TIMERS: Final = (TICK // 2, TICK * 3 // 2)
+_COUNTING: Final = (Pull, Nak, InProgress, Wait, Delete)
+"""For these operations, the oldest pending message has its own case for a count of 1, which the core does not store."""
 _NAMES: Final = ("c", "d")
 
 ANY: Final = Number(0, (0, 1, 2, 3))
@@ -41,6 +43,7 @@ _SETTINGS: Final = {
     "max_msgs": _LIMIT,
     "max_bytes": Number(-1, (-1, 44, 72, 102)),
     "max_msgs_per_subject": _LIMIT,
+    "max_msg_size": Number(-1, (-1, 5)),
     "max_age": Number(0, (0, *_TIMERS)),
     "duplicate_window": Number(1, _TIMERS),
     "max_deliver": _LIMIT,
@@ -64,6 +67,7 @@ def draw_stream_config(inputs: Inputs, scope: Scope) -> StreamConfig:
         max_msgs=_draw_setting(inputs, scope, "max_msgs"),
         max_bytes=_draw_setting(inputs, scope, "max_bytes"),
         max_msgs_per_subject=_draw_setting(inputs, scope, "max_msgs_per_subject"),
+        max_msg_size=_draw_setting(inputs, scope, "max_msg_size"),
         max_age=_draw_setting(inputs, scope, "max_age", 0),
         duplicate_window=_draw_setting(inputs, scope, "duplicate_window", 1),
     )
@@ -117,14 +121,14 @@ def draw_state(inputs: Inputs, scope: Scope, size: int, kind: type[Operation]) -
     fewest = 1 if kind in (DeleteConsumer, Pull, Ack, Nak, InProgress) else 0
     count = inputs.choose(range(fewest, scope.consumers + (0 if kind is CreateConsumer else 1)))
     state = state._replace(
-        consumers=tuple(_draw_consumer(inputs, scope, state, name) for name in _NAMES[:count]),
+        consumers=tuple(_draw_consumer(inputs, scope, state, name, kind) for name in _NAMES[:count]),
         next_expiry=messages[0].time + config.max_age if messages and config.max_age else None,
     )
     inputs.assume(invariant.describe_retention(scope, state))
     return state
 
 
-def _draw_consumer(inputs: Inputs, scope: Scope, state: State, name: str) -> Consumer:
+def _draw_consumer(inputs: Inputs, scope: Scope, state: State, name: str, kind: type[Operation]) -> Consumer:
     def number(field: str) -> int:
         return inputs.draw_number(f"{name}.{field}", ANY)
 
@@ -139,7 +143,11 @@ def _draw_consumer(inputs: Inputs, scope: Scope, state: State, name: str) -> Con
             status = inputs.choose(options) if message.seq < next_seq else "ahead"
             seqs[status].append(message.seq)
             if status in ("pending", "due"):
-                deliveries = number(f"deliveries {at}") if scope.redelivers() else 1
+                deliveries = 1
+                if scope.redelivers() and (pending or kind not in _COUNTING):
+                    deliveries = number(f"deliveries {at}")
+                elif scope.redelivers() and inputs.choose((False, True)):
+                    deliveries = number(f"deliveries {at}") + 2
                 deadline = 0 if config.ack_policy == "flow_control" else number(f"deadline {at}")
                 pending.append(Pending(message.seq, number(f"consumer_seq {at}"), deliveries, deadline))
     consumer = Consumer(

@@ -90,6 +90,22 @@ ConsumerOperation: TypeAlias = CreateConsumer | DeleteConsumer | Pull | Ack | Na
 Operation: TypeAlias = StreamOperation | ConsumerOperation
 
 
+class Activity(NamedTuple):
+    """What a consumer of the core reports about one step. The reference has none of this."""
+
+    consumer: str
+    delivered_at: int
+    """The new ``delivered.last_active``, or 0 if it has not changed."""
+    acked_at: int
+    """The new ``ack_floor.last_active``, or 0 if it has not changed."""
+    terminated: tuple[tuple[int, int, int], ...]
+    """The stream sequence, the consumer sequence and the delivery count of each pending message that was removed."""
+    abandoned: tuple[int, ...]
+    """The messages that get a ``max_deliver`` advisory."""
+    freed: int
+    """The room that acks have made under ``max_ack_pending``, which wakes the consumer."""
+
+
 class Reply(NamedTuple):
     """What the client of an operation receives."""
 
@@ -101,6 +117,7 @@ class Reply(NamedTuple):
     """The ``err_code``, or 0."""
     description: tuple[str | int, ...] = ()
     """The text of the error, split into its numbers and the words between them."""
+    activities: tuple[Activity, ...] = ()
 
 
 class Step(NamedTuple):
@@ -132,6 +149,10 @@ class Step(NamedTuple):
     def list_deliveries(self, consumer: Consumer) -> list[Delivery]:
         """Return the deliveries that ``consumer`` has made in this step."""
         return [each for each in self.reply.deliveries if each.consumer == consumer.name]
+
+    def find_activity(self, consumer: Consumer) -> Activity:
+        """Return what ``consumer`` reports about this step."""
+        return next(each for each in self.reply.activities if each.consumer == consumer.name)
 
     def delivers(self, consumer: Consumer, seq: int) -> bool:
         """Return whether ``consumer`` has delivered the message at ``seq`` in this step."""

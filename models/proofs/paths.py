@@ -23,6 +23,7 @@ from refjs.models.proofs.terms import (
     Term,
     UnsupportedError,
     disguise,
+    find_literal,
     make_unknown,
 )
 
@@ -214,8 +215,12 @@ class Path(Inputs):
             Current.answer = self._decide
 
     def record(self) -> Recording:
-        """Return plain inputs that take this path."""
-        return Recording(tuple(self._choices), self._solver.find_values(self._facts, self._names))
+        """Return plain inputs that take this path. They avoid 0 and 1, with which different code can act alike."""
+        facts = set(self._facts)
+        for name in self._names:
+            if self._solver.allows(facts, literal := find_literal(make_unknown(name) - 1, ">")):
+                facts.add(literal)
+        return Recording(tuple(self._choices), self._solver.find_values(facts, self._names))
 
 
 def walk_paths() -> Iterator[Path]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from refjs.models.proofs import steps
 from refjs.models.proofs.inputs import Inputs, PremiseError, RecordedInputs, Recording
@@ -16,6 +16,9 @@ from refjs.models.proofs.scopes import SCOPES, Scope
 from refjs.models.proofs.stand_ins import STAND_INS, Replacement, replace_code
 from refjs.models.proofs.steps import Verdict
 from refjs.models.proofs.terms import UnsupportedError
+
+_PATHS_PER_SAMPLE: Final = 100
+"""One in so many paths is repeated with plain integers and without stand-ins."""
 
 
 class Obligation(NamedTuple):
@@ -77,6 +80,7 @@ def check_obligation(obligation: Obligation, stops_at: Callable[[str], bool] = l
     """Follow every path, or stop after a counterexample to a theorem whose name satisfies ``stops_at``."""
     paths, claims, obstacle = 0, Counter[tuple[str, int]](), ""
     failures: dict[str, tuple[int, Recording]] = {}
+    samples: list[tuple[Recording, list[Verdict]]] = []
     with replace_code(obligation.stand_ins):
         for path in walk_paths():
             try:
@@ -87,12 +91,16 @@ def check_obligation(obligation: Obligation, stops_at: Callable[[str], bool] = l
                 obstacle = str(error)
                 break
             paths += 1
+            if paths % _PATHS_PER_SAMPLE == 0:
+                samples.append((path.record(), verdicts))
             claims.update(each[:2] for each in verdicts)
             for theorem, line, holds in verdicts:
                 if not holds and theorem not in failures:
                     failures[theorem] = line, path.record()
             if any(map(stops_at, failures)):
                 break
+    if any(replay(obligation, inputs) != verdicts for inputs, verdicts in samples):
+        obstacle = "plain integers take another path than the unknowns, so a stand-in is wrong"
     counterexamples = [
         Counterexample(
             obligation.name, name, line, inputs, Verdict(name, line, holds=False) in replay(obligation, inputs)

@@ -63,7 +63,7 @@ SCOPES: Final = (
     Scope(
         "age",
         (Publish, Delete, Purge, Wait),
-        ("max_age", "max_bytes"),
+        ("max_age", "max_bytes", "max_msg_size"),
         subjects=(),
         storage="file",
         discards=("old", "new"),

@@ -57,7 +57,7 @@ class Pair:
         for theorem in THEOREMS:
             yield from judge_claims(theorem.name, theorem.list_claims(step))
         expected = self._reference.apply(operation), self._reference.read_state()
-        yield Verdict(AGREEMENT, 0, (step.reply, step.after) == expected)
+        yield Verdict(AGREEMENT, 0, (step.reply._replace(activities=()), step.after) == expected)
         yield Verdict(INVARIANT, 0, all(invariant.describe_state(self._scope, step.after)))
 
     def judge_start(self) -> Iterator[Verdict]:

@@ -94,7 +94,7 @@ class Term:
     def _compare(self, relation: str, other: Term | int) -> object:
         key = (relation, _FIRST_NUMERAL + other.serial if isinstance(other, Term) else other)
         if (literal := self._literals.get(key)) is None:
-            literal = self._literals[key] = _find_literal(self._combine(other, -1), relation)
+            literal = self._literals[key] = find_literal(self._combine(other, -1), relation)
         return literal if literal is True or literal is False else Current.answer(literal)
 
     def __add__(self, other: Term | int) -> Term | int:
@@ -170,7 +170,7 @@ def _make_derived(operator: Literal["//", "max"], left: Term | int, right: Term 
 
 def find_larger(left: Term | int, right: Term | int) -> Term | int:
     """Return the larger of two numbers, without splitting the path."""
-    literal = _find_literal(left - right, ">=")
+    literal = find_literal(left - right, ">=")
     is_larger = literal if isinstance(literal, bool) else Current.peek(literal)
     if is_larger is None:
         return _make_derived("max", left, right)
@@ -185,7 +185,7 @@ def _intern_term(factors: Factors, constant: int) -> Term | int:
     return term
 
 
-def _find_literal(difference: Term | int, relation: str) -> int:
+def find_literal(difference: Term | int, relation: str) -> int:
     """Return the literal that compares ``difference`` with 0, or a bool if ``difference`` is a plain number."""
     is_equation, is_denied = relation in ("==", "!="), relation in ("!=", ">", ">=")
     limit = -1 if relation in ("<", ">=") else 0

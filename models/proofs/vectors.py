@@ -35,6 +35,7 @@ def _expect_reply(reply: Reply, success: Json) -> Json:
 def _describe_stream(config: StreamConfig) -> Json:
     names = ("retention", "storage", "discard", "discard_new_per_subject", "max_age", "max_msgs_per_subject")
     settings = {name: getattr(config, name) for name in (*names, "max_msgs", "max_bytes")}
+    settings["max_msg_size"] = max(config.max_msg_size - _PREFIX_SIZE, -1)
     window = {"duplicate_window": config.duplicate_window} if config.duplicate_window > MILLISECOND else {}
     return {"name": _STREAM, "subjects": [f"{_PREFIX}>"], **settings, **window}
 
@@ -151,14 +152,15 @@ def _build_publish(publish: operations.Publish, reply: Reply) -> Json:
 def _make_room_for_prefix(history: History) -> History:
     """Scale all sizes, so that each payload can give up the bytes that the prefix adds to its subject."""
     config = history.config
-    if config.max_bytes < 0:
+    if config.max_bytes < 0 and config.max_msg_size < 0:
         return history
-
-    def scale(publish: operations.Publish) -> Operation:
-        return publish._replace(payload=2 * publish.payload + measure_overhead(config, publish.subject))
-
-    scaled = tuple(scale(each) if isinstance(each, operations.Publish) else each for each in history.operations)
-    return History(replace(config, max_bytes=2 * config.max_bytes), scaled)
+    overhead = measure_overhead(config, "a")  # Every subject has this length in the scopes that limit sizes.
+    scaled = tuple(
+        each._replace(payload=2 * each.payload + overhead) if isinstance(each, operations.Publish) else each
+        for each in history.operations
+    )
+    max_msg_size = 2 * config.max_msg_size + overhead if config.max_msg_size > 0 else -1
+    return History(replace(config, max_bytes=max(2 * config.max_bytes, -1), max_msg_size=max_msg_size), scaled)
 
 
 def build_vector(history: History, rule: str, title: str) -> Json:

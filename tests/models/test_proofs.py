@@ -7,7 +7,6 @@ import re
 import subprocess
 import sys
 from importlib.machinery import EXTENSION_SUFFIXES
-from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -19,11 +18,8 @@ from refjs.models.injection import CodeChange, inject_changes
 from refjs.models.proofs import findings, invariant, report, steps
 from refjs.models.proofs.bugs import BUGS, Bug
 from refjs.models.proofs.histories import search_history
-from refjs.models.proofs.inputs import PremiseError
-from refjs.models.proofs.paths import walk_paths
-from refjs.models.proofs.prover import check_obligation, list_obligations, replay
+from refjs.models.proofs.prover import check_obligation, list_obligations
 from refjs.models.proofs.scopes import SCOPES
-from refjs.models.proofs.stand_ins import replace_code
 from refjs.models.proofs.theorems import THEOREMS
 
 ROOT = Path(__file__).parents[2]
@@ -48,18 +44,14 @@ def test_every_theorem_holds_and_every_old_bug_breaks_one(messages: int, capsys:
 
 
 @pytest.mark.long
-def test_the_stand_ins_change_no_verdict() -> None:
-    """Plain integers on the unchanged code make the same claims as the first paths of each obligation."""
-    for obligation in list_obligations(2).values():
-        runs = []
-        with replace_code(obligation.stand_ins):
-            for path in islice(walk_paths(), 15):
-                try:
-                    runs.append((steps.collect_verdicts(obligation.judge(path)), path.record()))
-                except PremiseError:
-                    continue
-        for verdicts, recording in runs:
-            assert replay(obligation, recording) == verdicts, obligation.name
+def test_a_stand_in_that_hides_a_bug_is_noticed() -> None:
+    """The sampled paths are repeated on the code that the stand-in has replaced."""
+    obligation = list_obligations(2)["ack all: Delete"]
+    bug = CodeChange("refjs.core.consumer.pending", "PendingSet.add", "self._highest < seq", "self._highest > seq")
+
+    assert not check_obligation(obligation).obstacle
+    with inject_changes([bug]):
+        assert "a stand-in is wrong" in check_obligation(obligation).obstacle
 
 
 @pytest.mark.long

@@ -69,7 +69,7 @@ def main() -> None:
     """Print the verdict on each mutant."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--count", type=int, default=80, help="the number of mutants")
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, default=2)
     parser.add_argument("--messages", type=int, default=2, help="the highest number of live messages")
     arguments = parser.parse_args()
     reaching: dict[Line, list[tuple[int, Obligation]]] = defaultdict(list)

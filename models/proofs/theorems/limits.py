@@ -9,6 +9,7 @@ from refjs.models.proofs.state import Message, State, measure_overhead
 from refjs.models.proofs.theorem import Claims, theorem
 from refjs.reference.config import StreamConfig
 
+MESSAGE_TOO_LARGE = 10054
 STORE_FAILED = 10077
 
 
@@ -29,9 +30,17 @@ def list_displaced(state: State, subject: str) -> list[Message]:
     return same[:1] if 0 < state.config.max_msgs_per_subject <= len(same) else []
 
 
-def is_plain(publish: Publish) -> bool:
-    """Return whether a publish has no headers."""
-    return publish == Publish(publish.subject, publish.payload)
+def is_plain(config: StreamConfig, publish: Publish) -> bool:
+    """Return whether a publish has no headers, and is within ``max_msg_size``."""
+    return publish == Publish(publish.subject, publish.payload) and not 0 < config.max_msg_size < publish.payload
+
+
+@theorem("P8")
+def a_message_above_max_msg_size_is_refused(step: Step) -> Claims:
+    """A message whose payload exceeds max_msg_size is refused."""
+    before, publish, reply, _ = step
+    if isinstance(publish, Publish) and 0 < before.config.max_msg_size < publish.payload:
+        yield reply.error == MESSAGE_TOO_LARGE
 
 
 @theorem("P8", "P9")
@@ -48,7 +57,12 @@ def discard_old_removes_only_the_oldest(step: Step) -> Claims:
     """With discard old, a full subject loses its oldest message, and then the stream loses as few as necessary."""
     before, publish, reply, after = step
     config = before.config
-    if isinstance(publish, Publish) and is_plain(publish) and config.discard == "old" and config.retention == "limits":
+    if (
+        isinstance(publish, Publish)
+        and is_plain(config, publish)
+        and config.discard == "old"
+        and config.retention == "limits"
+    ):
         displaced = list_displaced(before, publish.subject)
         rest = [*(each for each in before.messages if each not in displaced), build_message(before, publish)]
         longest = next(rest[start:] for start in range(len(rest) + 1) if fits(config, rest[start:]))
@@ -60,7 +74,7 @@ def discard_new_refuses_what_does_not_fit(step: Step) -> Claims:
     """With discard new, a message is stored if it fits, and can displace only the oldest one of its full subject."""
     before, publish, reply, after = step
     config = before.config
-    if isinstance(publish, Publish) and is_plain(publish) and config.discard == "new":
+    if isinstance(publish, Publish) and is_plain(config, publish) and config.discard == "new":
         new, displaced = build_message(before, publish), list_displaced(before, publish.subject)
         if displaced and config.discard_new_per_subject:
             yield reply.error == STORE_FAILED
