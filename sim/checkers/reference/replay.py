@@ -107,6 +107,8 @@ class Replay:
                 return self._copy(entry)
             case Purge() | DeleteMessage():
                 return self._remove_on_request(entry)
+            case PurgeRange() if isinstance(refusal := self.stream.purge(seq=1), ApiError):  # This removes nothing.
+                return [describe_refusal(refusal.err_code)]
             case RestorePart():
                 return self._restore(entry)
             case _:

@@ -84,8 +84,9 @@ class LocalRestore(RestoreTarget):
             self._host = None
         dropped()
 
-    def info(self) -> StreamInfo:
-        return self._streams.hosts[self._config.name].info()
+    def read_info(self, report: Callable[[StreamInfo], None]) -> None:
+        host = self._streams.hosts[self._config.name]
+        host.gate.run_when_open(lambda: report(host.info()))
 
 
 def restore_failed_error(refused: ApiError) -> ApiError:

@@ -77,8 +77,8 @@ class RestoreTarget(ABC):
         """Discard the partially restored stream, and call ``dropped`` after all of its data is removed."""
 
     @abstractmethod
-    def info(self) -> StreamInfo:
-        """Return the info of the restored stream."""
+    def read_info(self, report: Callable[[StreamInfo], None]) -> None:
+        """Report the info of the restored stream, once the messages that have expired in the backup are removed."""
 
 
 @final
@@ -212,9 +212,12 @@ class Restore:
     def _report_end_and_reply(self, reply: Subject, refused: ApiError | None) -> None:
         self._log_and_publish_restore_end(done=refused is None)
         if refused is not None:
-            text = answers.encode_error_response(_KIND, refused)
+            self._engine.router.post(self._account, reply, b"", 0, answers.encode_error_response(_KIND, refused))
         else:
-            text = answers.encode_restore_complete_response(self._restore_target.info(), self._engine.profile)
+            self._restore_target.read_info(lambda info: self._reply_with_info(reply, info))
+
+    def _reply_with_info(self, reply: Subject, info: StreamInfo) -> None:
+        text = answers.encode_restore_complete_response(info, self._engine.profile)
         self._engine.router.post(self._account, reply, b"", 0, text)
 
     def _abort_and_discard_stream(self, _now: Nanos) -> None:

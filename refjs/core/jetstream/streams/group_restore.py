@@ -129,7 +129,10 @@ class GroupRestore(RestoreTarget):
         self._engine.cluster_view.abandon(self._group.assignment)
         self._engine.timers.set(self._timer, now + _RETRY_INTERVAL)
 
-    def info(self) -> StreamInfo:
+    def read_info(self, report: Callable[[StreamInfo], None]) -> None:
+        self._group.gate.run_when_open(lambda: report(self._build_info()))
+
+    def _build_info(self) -> StreamInfo:
         info = self._group.info()
         info.cluster = None  # nats-server omits the cluster info from the restore response.
         return info
