@@ -98,7 +98,7 @@ class Member(Machine[MemberEvent]):
         self._world = world
         self._cluster = cluster
         self._rng = world.stream(f"process {server.name}")
-        self._volatile: dict[str, tuple[str, ...]] = {}
+        self._only_copies: dict[str, tuple[str, ...]] = {}
         """The consumers of each memory stream whose messages only this process has, by the stream's group."""
         self._resolver: realm.ResolverDirectory | None = None
         self._leads: dict[str, int] = {}
@@ -205,13 +205,13 @@ class Member(Machine[MemberEvent]):
             self.node.end()
         self.node = None
         self._followed = 0
-        self._leads, self._volatile = {}, {}
+        self._leads, self._only_copies = {}, {}
 
     def _record_emptied_streams(self, node: Node) -> None:
         """Record each memory stream that will restart empty. A power cut can interrupt its move to or from the disk."""
         for group in node.groups():
             files, seen = group.memory_files, self._seen.get(group.name)
-            if files is not None and (files.is_in_memory or group.name in self._volatile):
+            if files is not None and (files.is_in_memory or group.name in self._only_copies):
                 self._cluster.history.mark(Mark.EMPTIED, self.server.name, group=group.name)
                 self._cluster.auditor.forget_group(group.name)
                 if seen is not None:
@@ -330,11 +330,11 @@ class Member(Machine[MemberEvent]):
 
     def _follow_memory_stream(self, node: Node, group: str, *, is_volatile: bool) -> None:
         """Check the disk as soon as the consumers of a stream without another replica have changed."""
-        known = self._volatile.pop(group, ())
+        known = self._only_copies.pop(group, ())
         host = None if node.broker.jetstream is None else node.broker.jetstream.local_replica_for_group(group)
         if is_volatile and host is not None:
-            self._volatile[group] = tuple(host.replica.consumers)
-            if self._volatile[group] != known:
+            self._only_copies[group] = tuple(host.replica.consumers)
+            if self._only_copies[group] != known:
                 self._audit_in = 1
 
     def _check_stream_invariants(self, node: Node, group: Group) -> None:

@@ -232,16 +232,17 @@ def test_recreated_stream_is_empty(net: ClusterNet, clients: list[Client]) -> No
 
 
 def test_create_racing_a_delete_does_not_revive_the_stream(net: ClusterNet, clients: list[Client]) -> None:
-    """A create request that is decided after a pending delete does not bring back the old group."""
+    """A create request that is decided after a pending delete makes a new stream, not the old group."""
     create(clients[0])
     clients[0].store("s.a", b"old")
+    old = net.find_raft_groups(STREAM)
     gone = ask(clients[0], "STREAM.DELETE.S", None)
     again = ask(clients[0], "STREAM.CREATE.S", CONFIG)
     net.run(5 * SECOND)
 
     assert got(clients[0], gone)["success"]
-    assert code(got(clients[0], again)) == CODES["missing"]
-    assert net.find_raft_groups(STREAM) == {}
+    assert got(clients[0], again)["state"]["messages"] == 0
+    assert {each.name for each in old.values()}.isdisjoint(each.name for each in net.find_raft_groups(STREAM).values())
 
 
 def test_a_server_that_was_away_learns_of_a_deletion(net: ClusterNet, clients: list[Client]) -> None:
