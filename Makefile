@@ -5,8 +5,7 @@ BIN := .venv/bin
 DEMO := .venv/.demo
 CURRENT := .venv/.current
 JUPYTER := .venv/.jupyter
-# The version that CI tests comes first.
-PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3 python
+PYTHONS := $(PYTHON) python3.15 python3 python
 TESTS := $(BIN)/python -m pytest -n 2 --dist worksteal
 QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/conform/test_in_process.py::test_every_vector_passes_in_process
 # The tests in tests/reruns.py get a second attempt. In CI, the sixth rerun fails the check.
@@ -123,11 +122,10 @@ clean: ## | remove .venv and all build output
 # Sets $python to the first suitable interpreter, or says what to install.
 define FIND_PYTHON
 python=; for p in $(PYTHONS); do \
-  if "$$p" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
+  if "$$p" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' >/dev/null 2>&1; then \
     python=$$p; break; fi; done; \
 if [ -z "$$python" ]; then \
-  echo "refjs needs Python 3.11 or newer with the venv module: install it (on Debian: apt install python3-venv)," \
-    "or run make PYTHON=/path/to/python3.11" >&2; exit 1; fi
+  echo "refjs needs Python 3.15 or newer with the venv module: install it, or run make PYTHON=/path/to/python3.15" >&2; exit 1; fi
 endef
 
 # Prints a dot every second until the recipe line ends.

@@ -28,7 +28,7 @@ from setuptools.command.build_py import build_py
 ROOT: Final = Path(__file__).resolve().parent
 CORE: Final = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["refjs"]["core"]
 TRANSLATED: Final = Path("build/mypyc")
-TRANSLATOR: Final = ["mypy[mypyc]>=2.4,<2.5", "msgspec", "simpy"]  # mypyc needs the last two's types
+TRANSLATOR: Final = ["mypy[mypyc]>=2.5,<2.6", "msgspec", "simpy"]  # mypyc needs the last two's types
 _MYPYC_FILES: Final = ("tools/compiler/mypyc.ini", "tools/compiler/reuse.py")
 WANTED: Final = os.environ.get("REFJS_CORE", "")
 COMPILES: Final = WANTED == "compiled"

@@ -33,7 +33,7 @@ def page(server: ServerProcess, name: str) -> dict[str, object]:
     try:
         with urllib.request.urlopen(f"{server.monitor_url}/{name}", timeout=5) as answer:
             body = json.load(answer)
-    except (URLError, OSError):
+    except URLError, OSError:
         return {}
     return body if isinstance(body, dict) else {}
 

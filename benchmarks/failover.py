@@ -20,7 +20,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from statistics import mean, median, quantiles
 from time import monotonic
-from typing import Final, TypeAlias
+from typing import Final
 
 import nats
 from nats.aio.client import Client
@@ -51,7 +51,7 @@ _HEAD: Final = """Measured on {date} on {cores} cores, with a load average of {l
 | --- | --- | ---: | ---: | ---: | ---: | ---: |
 """
 
-Times: TypeAlias = dict[str, list[float]]
+type Times = dict[str, list[float]]
 """Seconds after each kill until ``elected`` and until ``acknowledged``; and what an ``idle`` cluster takes to store."""
 
 

@@ -17,14 +17,14 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from benchmarks.client import Client
 from refjs.core.wire import client as wire
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess, find_nats_server
 
-Kind: TypeAlias = Callable[..., ServerProcess]
+Kind = Callable[..., ServerProcess]
 
 _ROUNDS: Final = 11
 _RESTARTS: Final = 3

@@ -19,7 +19,7 @@ from concurrent.futures import ProcessPoolExecutor
 from datetime import UTC, datetime
 from itertools import cycle
 from time import monotonic
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import nats
 from nats.aio.client import Client
@@ -55,7 +55,7 @@ _HEAD: Final = """Measured on {date} on {cores} cores, with a load average of {l
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |
 """
 
-Send: TypeAlias = Callable[[Client], Coroutine[None, None, object]]
+Send = Callable[[Client], Coroutine[None, None, object]]
 
 
 @final
@@ -187,7 +187,7 @@ async def _insist(client: Client, endpoint: str, body: object = None) -> bytes:
     while monotonic() < deadline:
         try:
             response = await client.request(f"$JS.API.{endpoint}", _encode(body), timeout=_TIMEOUT_SECONDS)
-        except (nats.errors.NoRespondersError, nats.errors.TimeoutError):
+        except nats.errors.NoRespondersError, nats.errors.TimeoutError:
             pass
         else:
             if b'"error":' not in response.data:

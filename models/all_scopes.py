@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.models import (
     membership_small,
@@ -18,7 +18,7 @@ from refjs.models.explorer import Exploration, Progress, explore, ignore_progres
 from refjs.models.injection import inject_changes
 from refjs.models.raft_small import RaftModel, Scope
 
-EveryScope: TypeAlias = Scope | membership_small.Scope | replicas_small.Scope | pull_small.Scope | metadata_small.Scope
+type EveryScope = Scope | membership_small.Scope | replicas_small.Scope | pull_small.Scope | metadata_small.Scope
 
 SCOPES: Final[tuple[EveryScope, ...]] = (
     *raft_scopes.SCOPES,

@@ -8,7 +8,7 @@ same redelivery as a timeout. The model's clock therefore never advances.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Nak
 from refjs.core.jetstream.consumers.delivery_order import DeliveryOrder
@@ -19,11 +19,11 @@ from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import DEFAULT
 
-ConsumerView: TypeAlias = tuple[tuple[int, int], ...]
+type ConsumerView = tuple[tuple[int, int], ...]
 """One (status, delivery count) pair per message, followed by the pair (ack floor, 0)."""
 _NEW, _PENDING, _DUE, _ACKED = range(4)
 _NAME: Final = "c"
-_Sent: TypeAlias = tuple[int, ...]
+type _Sent = tuple[int, ...]
 """The stream sequences of the delivered messages, in delivery order."""
 
 

@@ -7,12 +7,12 @@ Replacing a whole file with ``replace`` is durable immediately, as it is on a re
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.raft.durable_state import DiskStore, Recovered
 
-Files: TypeAlias = dict[str, bytes]
-Write: TypeAlias = tuple[str, int, bytes]
+Files = dict[str, bytes]
+type Write = tuple[str, int, bytes]
 """A file name, an offset, and the bytes that replace everything from that offset to the end of the file."""
 GROUP: Final = "g"
 LOG: Final = f"{GROUP}/log"

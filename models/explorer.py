@@ -10,9 +10,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar, final
-
-S = TypeVar("S", bound=Hashable)
+from typing import Final, final
 
 PORTION: Final = 10_000
 """The number of states to expand between progress reports and between checks of the state limit."""
@@ -20,7 +18,7 @@ PORTION: Final = 10_000
 
 @final
 @dataclass(frozen=True, slots=True)
-class Found(Generic[S]):
+class Found[S: Hashable]:
     """The result of expanding a batch of states.
 
     ``states`` lists the new states in order of discovery. ``bad`` is the first new state that violates a property.
@@ -33,14 +31,14 @@ class Found(Generic[S]):
 
 @final
 @dataclass(frozen=True, slots=True)
-class Layer(Generic[S]):
+class Layer[S: Hashable]:
     """All states at one depth of the search, and the number of transitions out of the previous layer."""
 
     states: list[S]
     transitions: int
 
 
-class LayerStore(ABC, Generic[S]):
+class LayerStore[S: Hashable](ABC):
     """Saves the layers of a breadth-first search, so that another process can resume the search."""
 
     @abstractmethod
@@ -52,7 +50,7 @@ class LayerStore(ABC, Generic[S]):
         """Save the next layer of the search."""
 
 
-class Model(ABC, Generic[S]):
+class Model[S: Hashable](ABC):
     """A state machine with one initial state and a set of invariants. Every method must be a pure function."""
 
     @abstractmethod
@@ -134,7 +132,7 @@ def ignore_progress(progress: Progress) -> None:
     """Discard a progress report."""
 
 
-def explore(
+def explore[S: Hashable](
     model: Model[S],
     *,
     states_max: int,
@@ -178,7 +176,7 @@ def explore(
     return Exploration(len(seen), transitions, len(layers) - 1, complete, violation)
 
 
-def _trace_counterexample(model: Model[S], layers: list[list[S]], bad: S) -> tuple[str, ...]:
+def _trace_counterexample[S: Hashable](model: Model[S], layers: list[list[S]], bad: S) -> tuple[str, ...]:
     """Return the steps from the initial state to ``bad``, which must be in the last of ``layers``.
 
     The path is built backwards from the violating state, by choosing a predecessor at each earlier search depth.

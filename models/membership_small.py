@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import combinations, product
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.raft.messages import Members, Peers
 from refjs.core.raft.quorum import is_single_voter_change
@@ -18,9 +18,9 @@ from refjs.models.explorer import Model
 
 PROPERTY_IDS: Final = {"R9": "the quorums of successive memberships overlap, for every change that refjs allows"}
 
-Rule: TypeAlias = Callable[[Members, Members], bool]
+Rule = Callable[[Members, Members], bool]
 """A predicate that decides whether a group may change from one membership to another."""
-State: TypeAlias = tuple[Peers, Peers, bool]
+State = tuple[Peers, Peers, bool]
 """The voters, the learners, and whether every new majority overlaps every majority of the previous membership."""
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from itertools import combinations
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.core.cluster.groups.membership_change import Change, can_continue_as_sole_voter, next_membership_step
 from refjs.core.jetstream.api.stream_moves import make_cancel_move_entry, make_move_entry
@@ -50,7 +50,7 @@ NO_CANCEL: Final = "a cancellation keeps the new servers"
 
 _GROUP: Final = "A/S-1"
 _MESSAGE: Final = 0
-_Entry: TypeAlias = int | tuple[Peers, Peers]
+_Entry = int | tuple[Peers, Peers]
 """An entry of the stream's log: ``_MESSAGE``, an adopted revision, or new voters and learners."""
 
 

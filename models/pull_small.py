@@ -12,7 +12,7 @@ replayed whenever the search needs that state.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs import reference
 from refjs.core.consumer.consumer import Applied, Consumer
@@ -55,7 +55,7 @@ TICK: Final = 2 * SECOND
 
 _STREAM: Final = StreamConfig(name="S", subjects=["s"], duplicate_window=SECOND)
 
-Event: TypeAlias = tuple[str, int]
+Event = tuple[str, int]
 """The kind of an event, and its argument, which is a request index, a sequence number or a time."""
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial, reduce
 from operator import or_
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
@@ -32,11 +32,11 @@ NOBODY: Final = 255
 """The value of the vote field if a server has not voted."""
 _ROLES: Final = {Role.FOLLOWER: 0, Role.CANDIDATE: 1, Role.LEADER: 2}
 
-View: TypeAlias = tuple[int, int, int, int, int, int]
+View = tuple[int, int, int, int, int, int]
 """A server's term, vote, role, log length, last log term and commit index."""
-_Servers: TypeAlias = tuple[int, ...]
+type _Servers = tuple[int, ...]
 """The ID of each server's state."""
-_Step: TypeAlias = tuple[int, int]
+_Step = tuple[int, int]
 """The ID of a server's next state, and a mask of the messages that the server sends."""
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from itertools import permutations
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.raft.encoding import encode
 from refjs.core.raft.messages import Message
@@ -32,7 +32,7 @@ ROUNDS: Final = 3
 BEATS: Final = 10
 """The maximum number of heartbeats between two election timeouts."""
 
-Group: TypeAlias = tuple[int, ...]
+Group = tuple[int, ...]
 """The ID of each server's state."""
 
 

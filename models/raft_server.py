@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import cache
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.encoding import decode_entry, encode, encode_entry
@@ -23,7 +23,7 @@ from refjs.core.raft.node import Raft
 from refjs.core.raft.outbox import Ready
 from refjs.models.drive import LOG, Drive, Files, open_log_store
 
-Line: TypeAlias = tuple[int, bytes]
+Line = tuple[int, bytes]
 """A log entry in the form that the models compare, which is its term and its encoded bytes."""
 
 

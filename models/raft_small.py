@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import NullStore, Recovered, Store
@@ -65,7 +65,7 @@ _MOVES: Final = 1
 _HEARS: Final = 2
 """A query recorded in ``RaftModel.asked`` has two elements for a received message and one for a local step."""
 
-Committed: TypeAlias = tuple[tuple[int, bytes, int], ...]
+type Committed = tuple[tuple[int, bytes, int], ...]
 """Every entry ever committed, in log order, as (entry term, entry bytes, term in which it was committed)."""
 
 
@@ -110,7 +110,7 @@ class Description:
     network: frozenset[bytes]
 
 
-Event: TypeAlias = Callable[[Server], Server]
+Event = Callable[[Server], Server]
 """A function that applies an event to a copy of a server, and returns that copy or a restarted server."""
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from refjs import reference
 from refjs.core.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, Skipped, Stored
 from refjs.core.types.config import (
@@ -17,7 +15,7 @@ from refjs.core.types.config import (
 )
 from refjs.reference.message import Message
 
-Reply: TypeAlias = reference.PubAck | reference.ApiError | int
+Reply = reference.PubAck | reference.ApiError | int
 """A reply from the reference model, which is a publish ack, an error, or the number of messages removed."""
 
 

@@ -15,14 +15,14 @@ from array import array
 from collections.abc import Callable
 from hashlib import sha256
 from pathlib import Path
-from typing import BinaryIO, Final, TypeAlias, final
+from typing import BinaryIO, Final, final
 from zlib import crc32
 
 import refjs.core.raft
 from refjs.models.explorer import Layer, LayerStore
 from refjs.models.raft_small import RaftModel
 
-OnProgress: TypeAlias = Callable[[str], None]
+type OnProgress = Callable[[str], None]
 
 _FORMAT: Final = 1
 _DIGITS: Final = 8

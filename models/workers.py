@@ -13,9 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
 from multiprocessing import get_context
-from typing import Final, TypeVar, final
-
-T = TypeVar("T")
+from typing import Final, final
 
 PROGRESS_SECONDS: Final = 10.0
 """The interval between progress lines on stderr."""
@@ -42,7 +40,7 @@ def prefer_python_sources(package: str = "refjs") -> None:
     sys.meta_path.insert(0, _SourceFinder(package))
 
 
-def run_in_workers(
+def run_in_workers[T](
     calls: Sequence[Callable[[], T]], what: str, *, interpreted: bool, jobs: int | None = None
 ) -> Iterator[T]:
     """Yield the results of ``calls`` in order. ``what`` names them in progress lines. ``jobs`` limits the workers."""
@@ -58,7 +56,7 @@ def run_in_workers(
             workers.shutdown(wait=False, cancel_futures=True)
 
 
-def _await_results(futures: list[Future[T]], what: str) -> Iterator[T]:
+def _await_results[T](futures: list[Future[T]], what: str) -> Iterator[T]:
     started = reported_at = time.monotonic()
     for future in futures:
         while not wait([future], timeout=max(reported_at + PROGRESS_SECONDS - time.monotonic(), 0)).done:

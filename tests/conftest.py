@@ -23,6 +23,7 @@ from typing import Final
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
 
 import refjs.core.types.units
 import refjs.support.terminal
@@ -105,7 +106,8 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     Also hide the collected tests and their modules from the garbage collector, which many simulated runs call.
     """
     gc.collect()
-    gc.freeze()
+    with deterministic_PRNG():  # Hypothesis makes its generator now, because it cannot see who owns it after this.
+        gc.freeze()
     if shutil.which("go") and any(item.get_closest_marker("peer") for item in session.items):
         error_text = build_nats_server()
         if error_text:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import pytest
 
@@ -25,8 +25,6 @@ _HEADING: Final = (
 _NEVER_FAST: Final = ("slow", "interop", "needs", "peer")
 """A bare machine would skip the tests with the last two markers, or run them against an older nats-server."""
 
-Case = TypeVar("Case")
-
 
 def read_durations(path: Path = FILE) -> dict[str, float]:
     """Return the time of the slowest case of each listed function."""
@@ -34,7 +32,7 @@ def read_durations(path: Path = FILE) -> dict[str, float]:
     return {function: float(seconds) for seconds, function in rows}
 
 
-def pick_cases(cases: Sequence[Case], slowest: float | None) -> Sequence[Case]:
+def pick_cases[Case](cases: Sequence[Case], slowest: float | None) -> Sequence[Case]:
     """Return the cases of one function that fit into the budget. They are spread evenly, so that they differ."""
     count = len(cases) if slowest is None else min(int(BUDGET / slowest), len(cases))
     return [cases[number * len(cases) // count] for number in range(count)]

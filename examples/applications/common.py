@@ -2,13 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeVar
 
 import nats
 from nats.aio.msg import Msg
 from nats.js import JetStreamContext
 
-T = TypeVar("T")
 ORDERS = [f"order-{number}" for number in range(20)]
 
 
@@ -17,12 +15,12 @@ async def connect(servers: list[str]) -> JetStreamContext:
     return (await nats.connect(servers, max_reconnect_attempts=-1)).jetstream()
 
 
-async def retry(request: Callable[..., Awaitable[T]], *arguments: object, **options: object) -> T:
+async def retry[T](request: Callable[..., Awaitable[T]], *arguments: object, **options: object) -> T:
     """Repeat a request until it succeeds."""
     while True:
         try:
             return await request(*arguments, **options)
-        except (nats.errors.Error, TimeoutError):
+        except nats.errors.Error, TimeoutError:
             await asyncio.sleep(1)
 
 

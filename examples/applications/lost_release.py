@@ -20,7 +20,7 @@ async def acquire(locks: KeyValue, name: str, patience: float | None) -> int:
             with suppress(TimeoutError):
                 while (update := await watcher.updates(patience)) is None or not update.operation:
                     pass
-        except (nats.errors.Error, TimeoutError):
+        except nats.errors.Error, TimeoutError:
             await asyncio.sleep(1)
         else:
             await watcher.stop()

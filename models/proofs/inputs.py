@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeVar, final
+from typing import NamedTuple, final
 
 from refjs.core.types.rng import Rng
-
-T = TypeVar("T")
 
 
 class PremiseError(Exception):
@@ -39,10 +37,10 @@ class Inputs(ABC):
     """Supplies the inputs of one run."""
 
     @abstractmethod
-    def choose(self, options: Sequence[T]) -> T:
+    def choose[T](self, options: Sequence[T]) -> T:
         """Return one of ``options``."""
 
-    def choose_among_equals(self, options: Sequence[T]) -> T:
+    def choose_among_equals[T](self, options: Sequence[T]) -> T:
         """Return one of ``options``, which differ only in their names. A proof needs only the first."""
         return self.choose(options[:1])
 
@@ -64,7 +62,7 @@ class RecordedInputs(Inputs):
         self._choices = iter(recording.choices)
         self._numbers = recording.numbers
 
-    def choose(self, options: Sequence[T]) -> T:
+    def choose[T](self, options: Sequence[T]) -> T:
         return options[next(self._choices)]
 
     def draw_number(self, name: str, kind: Number) -> int:
@@ -78,12 +76,12 @@ class RandomInputs(Inputs):
     def __init__(self, seed: int) -> None:
         self._rng = Rng(seed)
 
-    def choose(self, options: Sequence[T]) -> T:
+    def choose[T](self, options: Sequence[T]) -> T:
         if not options:
             raise PremiseError
         return options[self._rng.below(len(options))]
 
-    def choose_among_equals(self, options: Sequence[T]) -> T:
+    def choose_among_equals[T](self, options: Sequence[T]) -> T:
         return self.choose(options)
 
     def draw_number(self, name: str, kind: Number) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from refjs.models.proofs.state import Consumer, Message, State
 from refjs.reference.config import ConsumerConfig
@@ -85,9 +85,9 @@ class InProgress(NamedTuple):
     seq: int
 
 
-StreamOperation: TypeAlias = Publish | Delete | Purge | Wait
-ConsumerOperation: TypeAlias = CreateConsumer | DeleteConsumer | Pull | Ack | Nak | InProgress
-Operation: TypeAlias = StreamOperation | ConsumerOperation
+StreamOperation = Publish | Delete | Purge | Wait
+ConsumerOperation = CreateConsumer | DeleteConsumer | Pull | Ack | Nak | InProgress
+Operation = StreamOperation | ConsumerOperation
 
 
 class Activity(NamedTuple):

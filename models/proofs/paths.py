@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 import z3
 
@@ -26,8 +26,6 @@ from refjs.models.proofs.terms import (
     find_literal,
     make_unknown,
 )
-
-T = TypeVar("T")
 
 _DECISIONS_MAX: Final = 2000
 """The number of decisions after which a path is taken for an endless loop."""
@@ -184,7 +182,7 @@ class Path(Inputs):
         outcome = int(self._solver.allows(self._facts))
         return _Decision(outcome, outcome)
 
-    def choose(self, options: Sequence[T]) -> T:
+    def choose[T](self, options: Sequence[T]) -> T:
         if not options:
             raise PremiseError
         self._choices.append(self._take(lambda: _Decision(0, len(options) - 1)).taken)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sized
 from contextlib import ExitStack, contextmanager
-from typing import Final, TypeAlias, final
+from typing import Final, final
 from unittest.mock import patch
 
 from refjs.core.consumer import ack_floor, consumer
@@ -23,7 +23,7 @@ from refjs.reference import consumer as reference_consumer
 from refjs.reference import message as reference_message
 from refjs.reference import stream as reference_stream
 
-Replacement: TypeAlias = tuple[object, str, object]
+type Replacement = tuple[object, str, object]
 """A module or a class, a name in it, and the name's new value."""
 
 

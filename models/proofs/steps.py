@@ -102,7 +102,7 @@ def collect_verdicts(verdicts: Iterator[Verdict]) -> list[Verdict]:
     try:
         for each in verdicts:
             found.append(each)  # noqa: PERF402 - the verdicts before an exception count
-    except (PremiseError, UnsupportedError):
+    except PremiseError, UnsupportedError:
         raise
     except Exception:  # noqa: BLE001 - any exception would stop a server
         return [*found, Verdict(NO_EXCEPTION, 0, holds=False)]

@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from itertools import count
-from typing import Final, Literal, NamedTuple, TypeAlias, final
+from typing import Final, Literal, NamedTuple, final
 
-Factors: TypeAlias = tuple[tuple[str, int], ...]
+type Factors = tuple[tuple[str, int], ...]
 """The name and the factor of each unknown in a sum, sorted by name."""
 
 _INDEX_MAX: Final = 8

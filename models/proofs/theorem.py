@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from refjs.models.proofs.operations import Step
 
-Claims: TypeAlias = Generator[bool, None, None]
+Claims = Generator[bool]
 
 
 class Theorem(NamedTuple):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.models.proofs import operations
 from refjs.models.proofs.drawing import TICK
@@ -13,7 +13,7 @@ from refjs.models.proofs.reference_driver import ReferenceDriver, list_headers
 from refjs.models.proofs.state import State, measure_overhead
 from refjs.reference.config import MILLISECOND, ConsumerConfig, StreamConfig
 
-Json: TypeAlias = dict[str, object]
+Json = dict[str, object]
 
 _STREAM: Final = "S{{u}}"
 _PREFIX: Final = "{{u}}."

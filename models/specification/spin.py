@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.models.consumer_plain import ConsumerScope, reachable_consumer_views
 from refjs.models.raft_plain import PlainRaft
@@ -39,7 +39,7 @@ _ASSERTED: Final = {
 """Maps a fragment of each assertion, as SPIN prints it, to the ID of the property that it checks."""
 
 
-Views: TypeAlias = frozenset[tuple[tuple[int, ...], ...]]
+type Views = frozenset[tuple[tuple[int, ...], ...]]
 """A set of state summaries, each with one tuple of integers per Raft server or per consumer message."""
 
 

@@ -7,12 +7,12 @@ ended early or that the behaviour of the specification has changed.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.models.consumer_plain import ConsumerScope
 from refjs.models.raft_plain import PlainScope
 
-Edit: TypeAlias = tuple[str, str]
+Edit = tuple[str, str]
 """A string that occurs exactly once in the specification, and its replacement."""
 
 

@@ -27,9 +27,7 @@ from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, dis
 from sim.commands import command as sim
 
 if TYPE_CHECKING:
-    from typing import TypeAlias
-
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - argparse has no public name for this type
+    type SubParsers = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - argparse has no public name for this type
 
 SCENARIO: Final = "leader_crash"
 _OK: Final = 0

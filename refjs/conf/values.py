@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.support.redaction import redact_secrets
 
@@ -46,7 +46,7 @@ class Value:
         self.ends_secret = False
 
 
-Content: TypeAlias = str | int | float | bool | Date | list[Value] | dict[str, Value]
+Content = str | int | float | bool | Date | list[Value] | dict[str, Value]
 
 
 class ConfigError(Exception):

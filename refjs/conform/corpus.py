@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.conform.language.vector import Vector, VectorError, load
 from refjs.conform.releases import reference_release_for
@@ -20,7 +20,7 @@ STANDALONE: Final = "not run: the vector applies only to a standalone server"
 _DIGITS: Final = re.compile(r"\d{1,9}")
 _LONGEST_VERSION: Final = 100
 
-Release: TypeAlias = tuple[int, int, int]
+Release = tuple[int, int, int]
 
 
 @final

@@ -6,12 +6,10 @@ import asyncio
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from refjs.control.client import Control
 from refjs.control.fields import Json
-
-_T = TypeVar("_T")
 
 
 class BackgroundService:
@@ -33,7 +31,7 @@ class BackgroundService:
         self._thread.join()
         self._loop.close()
 
-    def submit(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
+    def submit[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Run ``work`` in the service's thread."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 

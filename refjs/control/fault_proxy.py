@@ -52,7 +52,7 @@ class FaultProxy(BackgroundService):
                 reader, writer = await asyncio.open_connection(host, port)
                 with closing(writer):
                     needs_tls = json.loads((await reader.readline()).removeprefix(b"INFO")).get("tls_required")
-        except (OSError, ValueError, AttributeError):
+        except OSError, ValueError, AttributeError:
             raise ControlError(f"no NATS server answers without TLS on port {port} of {host}", 503) from None
         if needs_tls:
             raise ControlError("the server requires TLS, which hides the messages from a proxy; use a port without it")

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.types.time_text import TimeTextError, parse_time
@@ -16,7 +16,7 @@ from refjs.core.types.units import Nanos
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.wording import truncate_for_quote
 
-Json: TypeAlias = dict[str, Any]
+Json = dict[str, Any]
 """A JSON object: a request, a reply or a schema."""
 
 _SHOWN_MAX: Final = 60

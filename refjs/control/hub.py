@@ -218,7 +218,7 @@ class Hub:
         """Perform an authorized request that the test server ``receiver`` got, and return the reply or the error."""
         try:
             request = json.loads(body.strip() or b"{}")
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             request = None
         if not isinstance(request, dict):
             return ControlError('the request must be a JSON object, such as {"duration": "30s"}').reply()

@@ -177,7 +177,7 @@ class Proxy:
         try:
             while True:
                 await link.relay_next_frame(reader, is_from_client=is_from_client)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             if not link.is_closed:
                 self.record_event("client" if is_from_client else "server", "closes the connection")
         except Exception as error:  # noqa: BLE001 - one connection must not stop the others

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias, final
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, final
 
 from refjs.control import core_state
 from refjs.control.awaited_clients import SLICES, AwaitedClients
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from refjs.core.jetstream.streams.stream_host import StreamHost
     from refjs.core.types.message import Message
 
-_Key: TypeAlias = tuple[str, str]
+_Key = tuple[str, str]
 """The names of a stream and one of its consumers."""
 
 _ACKNOWLEDGED: Final = (AckPolicy.EXPLICIT, AckPolicy.ALL)

@@ -73,13 +73,13 @@ class Remote:
                 link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 ask = self._request_over_http if self._url.scheme == "http" else self._request_over_nats
                 reply = json.loads(ask(link, name, body, seconds))
-        except (TimeoutError, ConnectionResetError, EOFError):
+        except TimeoutError, ConnectionResetError, EOFError:
             why = "if a fault has stopped it, use its http:// URL"
             raise ControlError(f"the server at {self._name} does not answer; {why}", 503) from None
         except OSError as error:
             why = (error.strerror or str(error)).lower()
             raise ControlError(f"cannot reach {self._name} ({why}); start refjs serve --testing", 503) from None
-        except (HTTPException, ValueError):
+        except HTTPException, ValueError:
             reply = None
         if not isinstance(reply, dict) or not ("now" in reply or isinstance(reply.get("error"), dict)):
             raise ControlError(f"the server at {self._name} {_NOT_TESTING}", 503)

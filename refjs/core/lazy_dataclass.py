@@ -11,9 +11,7 @@ import dataclasses
 import inspect
 from collections.abc import Callable
 from types import FunctionType
-from typing import TYPE_CHECKING, Final, TypeVar, final
-
-T = TypeVar("T")
+from typing import TYPE_CHECKING, Final, final
 
 _NOTHING: Final = object()
 """The sentinel default for a field whose value comes from a default factory."""
@@ -31,7 +29,7 @@ _UNLIKE_OTHERS: Final = ("__init__", "__hash__", _PARAMETERS)
 """The class attributes that ``dataclass`` generates differently if the class is frozen."""
 
 
-def _lazy_dataclass(
+def _lazy_dataclass[T](
     *, slots: bool, init: bool = True, frozen: bool = False, kw_only: bool = False
 ) -> Callable[[type[T]], type[T]]:
     """Return a decorator that is equivalent to ``dataclasses.dataclass``."""
@@ -130,7 +128,7 @@ class _LateAttribute:
         return self._make(self._name)
 
 
-def _build_slotted_class(cls: type[T], given: dict[str, object]) -> type[T]:
+def _build_slotted_class[T](cls: type[T], given: dict[str, object]) -> type[T]:
     """Return the class ``cls`` with ``__slots__`` and the attributes in ``given`` added.
 
     A class that mypyc compiled already has a fixed set of attributes and does not need ``__slots__``.

@@ -294,6 +294,6 @@ def parse_stream_and_consumer(subject: bytes) -> tuple[str, str]:
 def _parse_json_object(data: bytes) -> dict[str, object]:
     try:
         value = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.diagnosis.about_removals import explain_retaining_consumers
 from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError
@@ -12,7 +12,7 @@ from refjs.diagnosis.phrases import backtick
 from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_stream_problems, tag_findings_with_stream
 from refjs.diagnosis.record import Decision
 
-_Key: TypeAlias = tuple[str, str, str, str]
+_Key = tuple[str, str, str, str]
 
 _OUTAGES: Final = ("replicas_down", "no_quorum", "no_leader", "no_meta_leader", "consumer_offline", "replica_offline")
 _CONSUMER_CHAIN: Final = (

@@ -177,7 +177,7 @@ def _indent_json(payload: bytes) -> list[str]:
     try:
         if len(payload) > _JSON_BYTES_MAX or not isinstance(json.loads(text := payload.decode()), dict | list):
             return []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     lines, depth = [""], 0
     for token in _JSON_TOKEN.findall(text):

@@ -10,7 +10,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from heapq import merge
-from typing import Final, TypeAlias, TypeVar, final
+from typing import Final, final
 
 from refjs.core.types.config import ConsumerConfig
 from refjs.core.types.time_text import format_time
@@ -28,10 +28,8 @@ _CREATED: Final = ("file_stream_created", "memory_stream_created")
 CONSUMER_CREATED: Final = ("consumer_created", "started_later")
 CONSUMER_ENDED: Final = ("deleted_for_inactivity", "ordered_consumer_ended", "consumer_deleted")
 
-ClientKey: TypeAlias = tuple[int, int]
+type ClientKey = tuple[int, int]
 """The identity of a connection: the number of its server's start, and its connection ID."""
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 
 @final
@@ -175,7 +173,7 @@ class Publication:
     receivers: list[str] = field(default_factory=list)
 
 
-def put_and_evict_oldest(table: OrderedDict[_Key, _Value], key: _Key, value: _Value, limit: int) -> None:
+def put_and_evict_oldest[Key, Value](table: OrderedDict[Key, Value], key: Key, value: Value, limit: int) -> None:
     """Store ``value`` as the newest entry of ``table``, and drop the oldest entry if the table exceeds ``limit``."""
     table[key] = value
     table.move_to_end(key)

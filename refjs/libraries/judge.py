@@ -143,7 +143,7 @@ async def check_object_complete(server: Server) -> None:
     try:
         meta = json.loads(await read_stored_payload(server, last_by_subj="$O.B.M.>"))
         subject, chunks = f"$O.B.C.{meta['nuid']}", int(meta["chunks"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise FailedError(Harm.LOSS, "The put succeeded, but the object has no valid metadata.") from None
     info = await server.call_api("STREAM.INFO.{}", {"subjects_filter": "$O.B.C.>"})
     if (stored := info["state"].get("subjects", {}).get(subject, 0)) != chunks:

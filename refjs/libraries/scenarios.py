@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from functools import cache
 from importlib.resources import files
-from typing import Any, Final, Literal, NamedTuple, TypeAlias, final
+from typing import Any, Final, Literal, NamedTuple, final
 
 import msgspec
 
@@ -19,7 +19,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND
 from refjs.support.durations import nanoseconds
 
-Asset: TypeAlias = Literal["stream", "pull", "pinned", "push", "bucket", "history", "objects"]
+Asset = Literal["stream", "pull", "pinned", "push", "bucket", "history", "objects"]
 
 HEALTHY: Final = "none"
 """The name of the fault that does nothing."""

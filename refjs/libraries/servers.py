@@ -51,8 +51,9 @@ class Server:
         self.port = urlsplit(url).port or 0
         self.restart = restart
         self._asset = asset
-        self._config = _STREAMS.get(asset, {"name": "ORDERS", "subjects": [SUBJECT]}) | {"num_replicas": size}
-        self.stream: str = self._config["name"]
+        config = _STREAMS.get(asset, {"name": "ORDERS", "subjects": [SUBJECT]})
+        self._config = config | {"num_replicas": size}
+        self.stream: str = config["name"]
 
     async def create_stream_and_consumer(self) -> None:
         """Create the stream, and the durable consumer if the workload has one."""

@@ -108,7 +108,7 @@ class Session:
                     self._measure_recovery()
             if self._errors:
                 raise self._errors[0]
-        except (FailedError, ReportedError):
+        except FailedError, ReportedError:
             self.recovery = None
             raise
         finally:

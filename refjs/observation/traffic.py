@@ -191,7 +191,7 @@ class Traffic:
 def _decode_object(payload: bytes) -> dict[str, Any] | None:
     try:
         decoded = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return decoded if isinstance(decoded, dict) else None
 

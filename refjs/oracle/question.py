@@ -10,13 +10,13 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.types.units import Nanos
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.wording import truncate_for_quote
 
-Json: TypeAlias = object
+Json = object
 
 SIZE_MAX: Final = 64 << 20
 """The maximum size of an oracle input line, and of the data that one request may send.

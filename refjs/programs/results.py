@@ -134,9 +134,14 @@ def _append_go_output(kept: deque[str], text: str) -> None:
     kept.append(text)
 
 
+def _read_elements(path: Path) -> Iterator[tuple[str, ET.Element]]:
+    with path.open("rb") as file:
+        yield from ET.iterparse(file, ("start", "end"))  # noqa: S314 - the user's own file; expat limits entities
+
+
 def _read_junit(path: Path) -> Iterator[tuple[str, Outcome]]:
     suites: list[str] = []
-    for event, case in ET.iterparse(path, ("start", "end")):  # noqa: S314 - the user's own file; expat limits entities
+    for event, case in _read_elements(path):
         if case.tag == "testsuite":
             suites = [*suites, case.get("name", "")] if event == "start" else suites[:-1]
         elif case.tag == "testcase" and event == "end":

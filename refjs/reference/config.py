@@ -8,7 +8,7 @@ description says otherwise.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from refjs.reference.subjects import matches
 from refjs.reference.transform import Transform
@@ -19,11 +19,11 @@ MINUTE: Final = 60 * SECOND
 DEFAULT_INACTIVE_THRESHOLD: Final = 5 * SECOND
 DEFAULT_ACK_WAIT: Final = 30 * SECOND
 
-Retention: TypeAlias = Literal["limits", "interest", "workqueue"]
-Storage: TypeAlias = Literal["file", "memory"]
-AckPolicy: TypeAlias = Literal["none", "all", "explicit", "flow_control"]
-DeliverPolicy: TypeAlias = Literal["all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"]
-PriorityPolicy: TypeAlias = Literal["none", "overflow", "pinned_client", "prioritized"]
+Retention = Literal["limits", "interest", "workqueue"]
+Storage = Literal["file", "memory"]
+AckPolicy = Literal["none", "all", "explicit", "flow_control"]
+DeliverPolicy = Literal["all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"]
+PriorityPolicy = Literal["none", "overflow", "pinned_client", "prioritized"]
 
 
 @dataclass(frozen=True)

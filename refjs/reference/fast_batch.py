@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from refjs.reference import atomic_batch
 from refjs.reference.atomic_batch import API_LEVEL_REQUIRED, ID_LENGTH_MAX, TIMEOUT
@@ -16,7 +16,7 @@ from refjs.reference.errors import ApiError, first_error
 from refjs.reference.message import Message
 from refjs.reference.stream import PubAck, Stream
 
-Operation: TypeAlias = Literal["start", "append", "commit", "eob", "ping"]
+Operation = Literal["start", "append", "commit", "eob", "ping"]
 _OPEN_MAX: Final = 1_000
 
 
@@ -52,7 +52,7 @@ class Rejection(NamedTuple):
     error: ApiError
 
 
-FastReply: TypeAlias = FlowAck | Gap | Rejection | PubAck | ApiError
+FastReply = FlowAck | Gap | Rejection | PubAck | ApiError
 
 
 @dataclass

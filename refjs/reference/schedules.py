@@ -99,7 +99,7 @@ def _find_time_zone(message: Message) -> tzinfo | None:
         return UTC
     try:
         return ZoneInfo(message.header(_ZONE))
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         return None
 
 

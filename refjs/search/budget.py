@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator
-from typing import TypeVar, final
-
-_Item = TypeVar("_Item")
+from typing import final
 
 
 @final
@@ -26,7 +24,7 @@ class Budget:
         """Return whether the time is up."""
         return self._end is not None and time.monotonic() >= self._end
 
-    def limit(self, items: Iterable[_Item]) -> Iterator[_Item]:
+    def limit[Item](self, items: Iterable[Item]) -> Iterator[Item]:
         """Yield items until the time is up. The very first item is always yielded, so a search examines something."""
         for item in items:
             if self._has_yielded and self.is_spent():

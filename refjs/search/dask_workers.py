@@ -18,7 +18,7 @@ import distributed
 from distributed.comm.registry import backends
 
 from refjs.search.processes import Exited, Processes
-from refjs.search.workers import Case, Pool, Result
+from refjs.search.workers import Pool
 
 _CONNECT_SECONDS: Final = 10
 _LOOK_SECONDS: Final = 5
@@ -36,7 +36,7 @@ class ClusterError(ConnectionError):
 
 
 @final
-class DaskPool(Pool[Case, Result]):
+class DaskPool[Case, Result](Pool[Case, Result]):
     """Plays cases on the cluster at ``address``. Raises ``ClusterError`` if it is unreachable or has no workers."""
 
     def __init__(
@@ -92,7 +92,7 @@ class DaskPool(Pool[Case, Result]):
             result, failure = pickle.loads(remote.result())  # noqa: S301 - the user's own cluster
         except distributed.KilledWorker:
             result, failure = None, ClusterError(_KILLED)
-        except (CancelledError, OSError):
+        except CancelledError, OSError:
             result, failure = None, self._lost
         except Exception as error:  # noqa: BLE001 - ``collect`` raises it
             result, failure = None, error

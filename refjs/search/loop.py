@@ -11,12 +11,11 @@ from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
 from heapq import heapify, heappop, heappush
 from itertools import count
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar, final
+from typing import Any, NamedTuple, final
 
-from refjs.search.workers import POLL_SECONDS, Case, Result, Workers
+from refjs.search.workers import POLL_SECONDS, Workers
 
-Value = TypeVar("Value")
-Task: TypeAlias = Generator[Sequence[Case], Sequence[Result], Value]
+type Task[Case, Result, Value] = Generator[Sequence[Case], Sequence[Result], Value]
 
 
 class _Round(NamedTuple):
@@ -28,7 +27,7 @@ class _Round(NamedTuple):
 
 
 @final
-class Loop(Generic[Case, Result]):
+class Loop[Case, Result]:
     """Runs tasks on ``workers``.
 
     Waiting cases start in the order of their ``rank``. A new task starts after at most ``new_every`` of them, so that
@@ -142,7 +141,7 @@ class Loop(Generic[Case, Result]):
                 self._queue_case(round_, index)
 
 
-def run_task(workers: Workers[Case, Result], task: Task[Case, Result, Value]) -> Value:
+def run_task[Case, Result, Value](workers: Workers[Case, Result], task: Task[Case, Result, Value]) -> Value:
     """Run one task to its end, and return its value."""
     values: list[Value] = []
 
@@ -153,7 +152,9 @@ def run_task(workers: Workers[Case, Result], task: Task[Case, Result, Value]) ->
     return values[0]
 
 
-def play_each(workers: Workers[Case, Result], cases: Iterable[Case], *, in_order: bool = False) -> Iterator[Result]:
+def play_each[Case, Result](
+    workers: Workers[Case, Result], cases: Iterable[Case], *, in_order: bool = False
+) -> Iterator[Result]:
     """Play each case once. Yield the results as they arrive, or ``in_order`` of the cases."""
     ready, early, due = deque[Result](), dict[int, Result](), 0
 

@@ -56,7 +56,7 @@ class Processes:
                 with defer_signals():  # Half a message would make the pipe unreadable.
                     try:
                         message = sender.recv()
-                    except (EOFError, OSError):
+                    except EOFError, OSError:
                         message = self._wait_for_exit(sender)
                 yield sender, message
 

@@ -11,13 +11,9 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from enum import Enum, auto, unique
 from functools import partial
 from itertools import accumulate, count, islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
-_Part = TypeVar("_Part")
-_Failure = TypeVar("_Failure")
-_Round = TypeVar("_Round")
-_Results = TypeVar("_Results")
-_Indexes: TypeAlias = frozenset[int]
+type _Indexes = frozenset[int]
 
 _QUARTERS: Final = 4
 
@@ -34,13 +30,13 @@ class Pace(Enum):
     """For rounds that take long, however many plays they have."""
 
 
-def shrink_failure(
-    failure: _Failure,
-    list_parts: Callable[[_Failure], Sequence[_Part]],
-    play_without: Callable[[_Failure, list[list[_Part]]], Generator[_Round, _Results, Sequence[_Failure | None]]],
+def shrink_failure[Failure, Part, Round, Results](
+    failure: Failure,
+    list_parts: Callable[[Failure], Sequence[Part]],
+    play_without: Callable[[Failure, list[list[Part]]], Generator[Round, Results, Sequence[Failure | None]]],
     pace: Pace,
     passes: int | None = None,
-) -> Generator[_Round, _Results, _Failure]:
+) -> Generator[Round, Results, Failure]:
     """Return the smallest form of a failure that is found in ``passes``, or when a pass removes nothing.
 
     ``play_without`` gets a failure and several lists of parts. For each list, it returns the failure of the case
@@ -54,17 +50,17 @@ def shrink_failure(
     return failure
 
 
-def remove_parts(
-    parts: Sequence[_Part],
-    play_without: Callable[[list[list[_Part]]], Generator[_Round, _Results, Sequence[_Failure | None]]],
+def remove_parts[Part, Round, Results, Failure](
+    parts: Sequence[Part],
+    play_without: Callable[[list[list[Part]]], Generator[Round, Results, Sequence[Failure | None]]],
     pace: Pace,
-) -> Generator[_Round, _Results, _Failure | None]:
+) -> Generator[Round, Results, Failure | None]:
     """Make one pass, which tries earlier parts first. Return the smallest failure, or None if every part is needed."""
-    best: _Failure | None = None
+    best: Failure | None = None
     removed: _Indexes = frozenset()
     tried = {removed}
 
-    def find_failing(removals: Sequence[_Indexes]) -> Generator[_Round, _Results, list[tuple[_Indexes, _Failure]]]:
+    def find_failing(removals: Sequence[_Indexes]) -> Generator[Round, Results, list[tuple[_Indexes, Failure]]]:
         new = [each for each in dict.fromkeys(removals) if each not in tried]
         tried.update(new)
         failures = (yield from play_without([[parts[at] for at in sorted(each)] for each in new])) if new else ()

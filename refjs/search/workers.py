@@ -16,14 +16,9 @@ from multiprocessing import get_context, parent_process
 from multiprocessing.connection import Connection, wait
 from queue import Empty, SimpleQueue
 from threading import Event, Thread
-from typing import Any, Final, Generic, Protocol, Self, TypeVar, final
+from typing import Any, Final, Protocol, Self, final
 
 from refjs.search.signals import block_signals_for_new_processes, defer_signals, handle_signals, unblock_signals
-
-Case = TypeVar("Case")
-Result = TypeVar("Result")
-_Played_contra = TypeVar("_Played_contra", contravariant=True)
-_Result_co = TypeVar("_Result_co", covariant=True)
 
 POLL_SECONDS: Final = 0.05
 """The longest time for which ``collect`` waits."""
@@ -32,20 +27,20 @@ STOP_REQUESTED: Final = Event()
 """In a worker process, this is set when the pool is closing. A long play should then return."""
 
 
-class Workers(Protocol[_Played_contra, _Result_co]):
+class Workers[Case, Result](Protocol):
     """Plays several cases at a time."""
 
-    def has_room(self, case: _Played_contra | None = None) -> bool:
+    def has_room(self, case: Case | None = None) -> bool:
         """Return whether ``case`` may start, or else a new case."""
 
-    def start(self, case: _Played_contra) -> Hashable:
+    def start(self, case: Case) -> Hashable:
         """Start to play a case, and return the key of its result."""
 
-    def collect(self) -> Mapping[Any, _Result_co]:
+    def collect(self) -> Mapping[Any, Result]:
         """Wait for a short time, and return the results that are ready by their keys. Raise the error of a play."""
 
 
-class Pool(ABC, Generic[Case, Result]):
+class Pool[Case, Result](ABC):
     """Workers that play up to ``capacity`` cases. Leaving the block drops the unfinished plays."""
 
     def __init__(self, capacity: int) -> None:
@@ -92,7 +87,7 @@ class Pool(ABC, Generic[Case, Result]):
 
 
 @final
-class InlineWorker(Generic[Case, Result]):
+class InlineWorker[Case, Result]:
     """Plays one case at a time in the caller's thread."""
 
     def __init__(self, play: Callable[[Case], Result]) -> None:
@@ -115,7 +110,7 @@ class InlineWorker(Generic[Case, Result]):
 
 
 @final
-class ThreadPool(Pool[Case, Result]):
+class ThreadPool[Case, Result](Pool[Case, Result]):
     """Plays each case in a thread. Leaving the block waits for the plays that have begun."""
 
     def __init__(self, play: Callable[[Case], Result], jobs: int) -> None:
@@ -130,7 +125,7 @@ class ThreadPool(Pool[Case, Result]):
 
 
 @final
-class CoroutinePool(Pool[Case, Result]):
+class CoroutinePool[Case, Result](Pool[Case, Result]):
     """Plays each case in an event loop of another thread, to which ``submit`` passes a coroutine."""
 
     def __init__(
@@ -155,7 +150,7 @@ class CoroutinePool(Pool[Case, Result]):
         self._run_in_loop(cancel_and_wait(self._tasks)).result()
 
 
-async def cancel_and_wait(tasks: set[asyncio.Task[Result]]) -> None:
+async def cancel_and_wait[Result](tasks: set[asyncio.Task[Result]]) -> None:
     """Cancel the tasks, and give them time to stop their servers and processes."""
     for task in tasks:
         task.cancel()
@@ -164,7 +159,7 @@ async def cancel_and_wait(tasks: set[asyncio.Task[Result]]) -> None:
 
 
 @final
-class ProcessPool(Pool[Case, Result]):
+class ProcessPool[Case, Result](Pool[Case, Result]):
     """Plays cases in ``jobs`` processes, or in one per core. ``play``, cases and results must be picklable."""
 
     def __init__(

@@ -11,7 +11,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar, assert_never, final
+from typing import TYPE_CHECKING, Final, Protocol, assert_never, final
 
 from refjs.conf.options import TlsConfig
 from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
@@ -51,8 +51,6 @@ if TYPE_CHECKING:
     from refjs.core.broker.monitoring.pages import Answer
     from refjs.core.cluster import node as cluster
     from refjs.server.machine.files import FileDisk
-
-E = TypeVar("E")
 
 
 class Machine(Protocol):
@@ -219,7 +217,7 @@ class EventLoop:
         """Pass one event to the broker and execute the resulting effects."""
         self._run_broker_step(self.broker.step, event)
 
-    def _run_broker_step(self, step: Callable[[E, Nanos], Sequence[NodeEffect]], event: E) -> None:
+    def _run_broker_step[E](self, step: Callable[[E, Nanos], Sequence[NodeEffect]], event: E) -> None:
         if self._failed:
             return
         now = self.clock.now()

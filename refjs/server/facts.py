@@ -131,7 +131,7 @@ def _read_cert_expiry(tls: TlsConfig | None) -> Nanos:
         return 0
     try:
         return certificates.certificate_expiry(Path(tls.pairs()[0][0]).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

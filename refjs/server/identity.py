@@ -41,7 +41,7 @@ class ServerKeys:
             return None
         try:
             return self._make_xkey_encryption_box(xkey).decrypt(box.removeprefix(_VERSION))
-        except (CryptoError, ValueError, NkeyError):
+        except CryptoError, ValueError, NkeyError:
             return None
 
     def _make_xkey_encryption_box(self, xkey: str) -> Box:

@@ -10,13 +10,13 @@ import traceback
 from collections.abc import Awaitable, Callable, Mapping
 from html import escape
 from http import HTTPStatus
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 from urllib.parse import unquote, unquote_plus
 
 from refjs.core.broker.monitoring.pages import COUNTED, COUNTED_IF_READABLE, Answer
 from refjs.server.machine.gauges import Gauges
 
-Look: TypeAlias = Callable[[str, Mapping[str, str]], Answer | None]
+type Look = Callable[[str, Mapping[str, str]], Answer | None]
 """A function that returns the monitoring page for a page name and query parameters."""
 
 _JSON: Final = "application/json"

@@ -11,16 +11,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from email.utils import formatdate
 from http import HTTPStatus
-from typing import Final, Protocol, TypeAlias, final
+from typing import Final, Protocol, final
 
 import h11
 
 from refjs.server.layers.http_requests import TOO_LARGE, RequestReader, split_header_values
 from refjs.server.monitor import Reply
 
-Answer: TypeAlias = Callable[[str], Reply]
+Answer = Callable[[str], Reply]
 """A function that returns the response for a request's path and query string."""
-Wait: TypeAlias = Callable[[str], Awaitable[None]]
+Wait = Callable[[str], Awaitable[None]]
 """A function that waits until the response for a path and query string can be built."""
 
 TIMEOUT_SECONDS: Final = 5.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from hashlib import sha256
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from refjs.conf.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.conf.values import ConfigError
@@ -18,8 +18,6 @@ from refjs.server.links import leafnode_reload
 from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.operators import why_not_reloadable
 from refjs.server.settings.unsupported import format_warning
-
-T = TypeVar("T")
 
 _UNSUPPORTED: Final = "config reload not supported for"
 
@@ -191,7 +189,7 @@ def _reuse_unchanged_users(old: tuple[UserConfig, ...], new: tuple[UserConfig, .
     return tuple(known.get(user, user) for user in new)
 
 
-def _reuse_if_equal(old: T, new: T) -> T:
+def _reuse_if_equal[T](old: T, new: T) -> T:
     return old if old == new else new
 
 

@@ -5,21 +5,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.disk import Disk, Unreadable
 from refjs.core.types.log_line import Level
 from refjs.server.log.logs import Log
 
-T = TypeVar("T")
-
 _RETRY_SECONDS: Final = 1.0
 _ATTEMPTS_MAX: Final = 30
 """After this many failures in a row on a disk that can read other files, the error is taken for a bad sector."""
 
 
-async def retry_while_metadata_unreadable(
+async def retry_while_metadata_unreadable[T](
     create: Callable[[BrokerOptions], T], options: BrokerOptions, disk: Disk | None, log: Log
 ) -> T:
     """Call ``create`` until it does not raise ``Unreadable``, and return its result.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Generic, Protocol, TypeVar, assert_never
+from typing import Final, Protocol, assert_never
 
 from refjs.core.engine.events import (
     CheckPassword,
@@ -43,11 +43,7 @@ class Steps(Protocol):
         """Return the time of the broker's next timer, or None if no timer is set."""
 
 
-B = TypeVar("B", bound=Steps)
-C = TypeVar("C")
-
-
-class Driver(Generic[B, C]):
+class Driver[B: Steps, C]:
     """Passes events to a broker and performs the actions that the broker requests, such as sending data.
 
     ``C`` is the type that represents a client.

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import HOUR, MICROSECOND, MILLISECOND, Nanos
 
-Duration: TypeAlias = str | timedelta | float
+type Duration = str | timedelta | float
 """A duration, given as a Go-style string such as ``"30s"``, a ``timedelta`` or a number.
 
 Each function that accepts a duration documents the unit of a plain number.

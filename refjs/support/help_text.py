@@ -5,22 +5,21 @@ from __future__ import annotations
 import argparse
 import textwrap
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
-SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 - it has no public name
+type SubParsers = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 - it has no public name
 
-_Code = TypeVar("_Code", bound=int)
 _WIDTH: Final = 78
 
 
-def add_command(
+def add_command[Code: int](
     commands: SubParsers,
     name: str,
     summary: str,
     *,
     about: str = "",
     examples: Sequence[str] = (),
-    exit_codes: Mapping[_Code, str] | None = None,
+    exit_codes: Mapping[Code, str] | None = None,
 ) -> argparse.ArgumentParser:
     """Add a command. ``about`` continues the summary, and has one paragraph per line. Examples omit ``refjs``."""
     paragraphs = f"{summary[0].upper()}{summary[1:]}. {about}".split("\n")
@@ -36,7 +35,7 @@ def add_command(
     )
 
 
-def format_exit_codes(meanings: Mapping[_Code, str]) -> str:
+def format_exit_codes[Code: int](meanings: Mapping[Code, str]) -> str:
     """Return the section of a help text that lists the exit codes."""
     rows = (
         textwrap.fill(text, _WIDTH, initial_indent=f"  {code:<5}", subsequent_indent=" " * 7, break_on_hyphens=False)

@@ -9,13 +9,13 @@ import argparse
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from refjs.core.types.units import HOUR, SECOND
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.release_names import strip_release_prefix
 
-Options: TypeAlias = "argparse._ActionsContainer"  # noqa: SLF001 - the base of parsers and groups has no public name
+type Options = "argparse._ActionsContainer"  # noqa: SLF001 - the base of parsers and groups has no public name
 
 STANDARD_OUTPUT: Final = Path("-")
 """The value of ``--json`` without a file, in a command that can also write its JSON to a file."""
@@ -53,7 +53,8 @@ def add_seeds_option(options: Options, text: str, *, most: int, default: int | N
 
 def add_server_option(options: Options, text: str, **settings: Any) -> None:  # noqa: ANN401 - those of argparse
     """Add ``-s`` and ``--server``, whose value is ``url``."""
-    options.add_argument("-s", "--server", **{"dest": "url", "metavar": "URL", "help": text} | settings)
+    settings = {"dest": "url", "metavar": "URL", "help": text, **settings}
+    options.add_argument("-s", "--server", **settings)
 
 
 def add_server_option_and_argument(options: Options, text: str) -> None:

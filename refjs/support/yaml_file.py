@@ -12,15 +12,13 @@ import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final, TypeVar, get_args
+from typing import Final, get_args
 
 import msgspec
 import yaml
 from msgspec import inspect
 
 from refjs.support.validation_errors import format_validation_error
-
-T = TypeVar("T")
 
 DEPTH_MAX: Final = 100
 """The maximum nesting depth of lists and mappings, after aliases are expanded."""
@@ -41,7 +39,7 @@ class BadYamlError(Exception):
     """The YAML text is not a valid record of the expected type. The error message is one sentence."""
 
 
-def parse_yaml(
+def parse_yaml[T](
     text: str,
     kind: type[T],
     *,

@@ -10,14 +10,14 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 from refjs.testing.sockets import LOOPBACK, Connection, Poller
 
-Deliver: TypeAlias = Callable[[], None]
-Carry: TypeAlias = Callable[[Deliver, int], None]
+Deliver = Callable[[], None]
+type Carry = Callable[[Deliver, int], None]
 """One direction of a connection. It takes a delivery and its size in bytes, and runs the deliveries in order."""
-Tap: TypeAlias = Callable[[str, bytes], None]
+type Tap = Callable[[str, bytes], None]
 """Reads one direction of a connection. It takes the sender's name, which is empty during a handshake, and the data."""
 
 _POLL_SECONDS: Final = 0.01

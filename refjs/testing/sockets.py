@@ -6,9 +6,9 @@ import errno
 import selectors
 import socket
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
-Address: TypeAlias = tuple[str, int]
+Address = tuple[str, int]
 
 LOOPBACK: Final = "127.0.0.1"
 _CHUNK: Final = 1 << 16
@@ -34,7 +34,7 @@ class Poller:
         def accept(_events: int) -> None:
             try:
                 accepted(listener.accept()[0])
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
 
         self.selector.register(listener, selectors.EVENT_READ, accept)

@@ -82,8 +82,8 @@ class Databases:
             with self._scheduler.outside():
                 file = self._prepare_disposable_db_file(Path(path).resolve())
             name = str(file) if url is None else f"{file.as_uri()}?{url.query}"
-        own = {} if "factory" in options else {"factory": _Connection, "timeout": 0, "check_same_thread": False}
-        connection: sqlite3.Connection = _REAL[0](name, **options | own)
+        own: dict[str, Any] = {"factory": _Connection, "timeout": 0, "check_same_thread": False}
+        connection: sqlite3.Connection = _REAL[0](name, **(options if "factory" in options else options | own))
         if isinstance(connection, _Connection):
             worker, connection.busy_seconds = self._scheduler.worker, options.get("timeout", 5)
             self._connections[connection] = PROCESS.get() or (None if worker is None else worker.process)

@@ -11,12 +11,12 @@ from operator import attrgetter
 from pathlib import Path
 from traceback import extract_tb
 from types import ModuleType
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.support.input_files import read_input_file
 from sim.plans.plan import BadPlanError
 
-Main: TypeAlias = Callable[[list[str]], object]
+type Main = Callable[[list[str]], object]
 """Takes the URLs of the servers. If it returns an awaitable, the simulator awaits that."""
 
 SCRIPT: Final = "__main__"
@@ -32,7 +32,7 @@ class NotSimulatedError(BadPlanError):
 def _parse_python_file(path: Path) -> list[ast.stmt]:
     try:
         return ast.parse(read_input_file(path)).body
-    except (OSError, SyntaxError, ValueError, RecursionError, MemoryError):  # Loading the file reports the error.
+    except OSError, SyntaxError, ValueError, RecursionError, MemoryError:  # Loading the file reports the error.
         return []
 
 
@@ -123,7 +123,7 @@ def run_entry_point(path: Path, source: bytes, name: str, servers: list[str]) ->
         signature = inspect.signature(function)
         arguments = [servers] if _has_servers_parameter(signature, is_method="." in name) else []
         signature.bind(*arguments)
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         raise NotSimulatedError(f"{path}:{name} must be a function that takes the server URLs or nothing") from None
     return function(*arguments)
 

@@ -172,7 +172,7 @@ class AppHost:
             else:  # Python waits for the threads of a script. An idle thread of a pool does not count.
                 workers = scheduler.workers
                 scheduler.wait(lambda: all(w.is_daemon or (w.deadline == NEVER and not w.is_ready()) for w in workers))
-        except (KeyboardInterrupt, BdbQuit):
+        except KeyboardInterrupt, BdbQuit:
             raise
         except NotSimulatedError as error:
             self._refusal = self._refusal or error

@@ -60,7 +60,7 @@ def capture_output(on_line: Callable[[str], None], on_error: Callable[[BaseExcep
                 error = record.exc_info[1] if record.exc_info else None
                 try:
                     message = record.getMessage()
-                except (TypeError, ValueError, KeyError):  # Logging never raises for a wrong format.
+                except TypeError, ValueError, KeyError:  # Logging never raises for a wrong format.
                     message = str(record.msg)
                 on_line(message.partition("\n")[0] + (f" ({error!r})" if error else ""))
 

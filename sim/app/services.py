@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
-from typing import Any, Final, Protocol, TypeAlias, final, runtime_checkable
+from typing import Any, Final, Protocol, final, runtime_checkable
 
-Start: TypeAlias = Callable[[], Coroutine[Any, Any, object]]
+Start = Callable[[], Coroutine[Any, Any, object]]
 
 
 @final

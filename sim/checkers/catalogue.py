@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from sim.checkers.api_responses import check_conformance_vectors, check_refused_not_executed, check_single_response
 from sim.checkers.availability import check_majority_available
@@ -70,7 +70,7 @@ from sim.checkers.stream_limits import (
 from sim.checkers.verdict import CheckResult, Verdict
 from sim.histories.history import History
 
-Checker: TypeAlias = Callable[[Evidence], Verdict]
+type Checker = Callable[[Evidence], Verdict]
 
 PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "P1": check_linearizability,

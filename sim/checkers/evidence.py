@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -51,8 +51,6 @@ from sim.world.world import NEVER
 CREATIONS: Final = (Action.CREATE_STREAM, Action.CREATE_CONSUMER)
 DELETIONS: Final = (Action.DELETE_STREAM, Action.DELETE_CONSUMER)
 _NO_FAULTS: Final = (Mark.STARTED, Mark.TERM, Mark.LED)
-
-R = TypeVar("R", bound=Record)
 
 
 @final
@@ -227,7 +225,7 @@ class Evidence:
     created_at: dict[str, Nanos] = field(default_factory=dict)
     """When the last successful creation of each name was confirmed. A deletion does not drop this record."""
 
-    def of(self, kind: type[R]) -> list[R]:
+    def of[R: Record](self, kind: type[R]) -> list[R]:
         """Return the records of the given type from ``others``, in time order."""
         return [record for record in self.others.get(kind.__name__, []) if isinstance(record, kind)]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.subject.grammar import matches
 from refjs.core.types.units import Nanos, Seq
@@ -17,7 +17,7 @@ from sim.checkers.origins import possibly_copied_values
 from sim.histories.records import Action, ConsumerTerms, Observed, Outcome, Requested, StreamTerms
 from sim.world.world import NEVER
 
-Test: TypeAlias = Callable[[Publish], bool]
+Test = Callable[[Publish], bool]
 
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 """The upper bound on the size of a message, which is the largest allowed ``max_payload``."""

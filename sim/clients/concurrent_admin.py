@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from hashlib import sha256
-from typing import Final, TypeAlias, TypeVar, final
+from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
@@ -28,8 +28,7 @@ from sim.plans.actions import Meddle
 from sim.plans.plan import plan_of
 from sim.world.world import EPOCH_NS
 
-T = TypeVar("T")
-Request: TypeAlias = tuple[str, Object]
+Request = tuple[str, Object]
 """A request's subject and JSON body."""
 
 TAGS: Final = ("east", "west")
@@ -52,7 +51,7 @@ class _RequestGenerator:
         self._now = now
         self._storage = {name: self.pick_random(("file", "file", "memory")) for name in _STREAMS}
 
-    def pick_random(self, choices: Sequence[T]) -> T:
+    def pick_random[T](self, choices: Sequence[T]) -> T:
         return choices[self._rng.below(len(choices))]
 
     def generate_random_request(self, stream: str) -> Request:
@@ -218,7 +217,8 @@ class ConcurrentAdmin:
         Return the failing step with its expected and actual results, or an empty tuple on success.
         """
         world, session = self._app.world, self._sessions[0]
-        until, wrong = world.now + TIMEOUT_NS, ("the final check", "a response", "none")
+        until = world.now + TIMEOUT_NS
+        wrong: tuple[str, ...] = ("the final check", "a response", "none")
         with suppress(RunOverError):
             while world.now <= until:
                 try:

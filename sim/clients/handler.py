@@ -7,7 +7,7 @@ which acknowledgements the server confirmed.
 from __future__ import annotations
 
 from functools import partial
-from typing import Final, Literal, NamedTuple, TypeAlias, final
+from typing import Final, Literal, NamedTuple, final
 
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.core.wire.client import MsgReceived
@@ -18,7 +18,7 @@ from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import AckConfirmed, Acked, Delivered, Heard
 from sim.plans.actions import Work
 
-Reply: TypeAlias = Literal["ack", "nak", "term", "progress"]
+Reply = Literal["ack", "nak", "term", "progress"]
 
 _WORDS: Final[dict[Reply, bytes]] = {"ack": b"+ACK", "nak": b"-NAK", "term": b"+TERM", "progress": b"+WPI"}
 

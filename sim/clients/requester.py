@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias, TypeVar, final
+from typing import final
 
 import msgspec
 
@@ -14,8 +14,7 @@ from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response
 from sim.world.scheduler import Scheduler
 
-T = TypeVar("T")
-Object: TypeAlias = dict[str, object]
+Object = dict[str, object]
 
 
 class UnexpectedResponseError(Exception):
@@ -60,7 +59,7 @@ class Requester:
         if not self._world.wait(self._world.now + time, lambda: False):
             raise RunOverError
 
-    def request_api_or_raise(self, endpoint: str, kind: type[T], body: Object | None = None) -> T:
+    def request_api_or_raise[T](self, endpoint: str, kind: type[T], body: Object | None = None) -> T:
         """Send an API request that must succeed, and return the decoded response."""
         return decode_response_or_raise(self._request_api(endpoint, body), kind, endpoint)
 
@@ -80,7 +79,7 @@ def error_code(answer: bytes) -> int:
     return 0 if error is None else error.err_code
 
 
-def decode_response_or_raise(answer: bytes, kind: type[T], asked: str) -> T:
+def decode_response_or_raise[T](answer: bytes, kind: type[T], asked: str) -> T:
     """Decode a response as type ``kind``. Raise ``UnexpectedResponseError`` if the response is an error."""
     error = read_response(answer).error
     if error is not None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum, unique
 from functools import partial
-from typing import Final, Protocol, TypeAlias, assert_never, final
+from typing import Final, Protocol, assert_never, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Subject
 from refjs.core.wire import client as wire
@@ -40,7 +40,7 @@ class NoAnswer(Enum):
     DISCONNECTED = CONNECTION_BROKE
 
 
-Answer: TypeAlias = MsgReceived | NoAnswer
+Answer = MsgReceived | NoAnswer
 
 
 class Caller(Protocol):

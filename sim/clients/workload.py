@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias, assert_never, final
+from typing import TYPE_CHECKING, assert_never, final
 
 import msgspec
 
@@ -72,9 +72,7 @@ if TYPE_CHECKING:
     from sim.clients.trace_player import TracePlayer
     from sim.clients.vector_client import VectorClient
 
-Client: TypeAlias = (
-    Publisher | KeyWriter | Burster | Sender | VariedStream | Worker | Handler | OrderedConsumer | Inspector
-)
+Client = Publisher | KeyWriter | Burster | Sender | VariedStream | Worker | Handler | OrderedConsumer | Inspector
 
 
 def _do_nothing() -> None:

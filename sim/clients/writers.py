@@ -6,7 +6,7 @@ The concurrent writers never retry a write, because they cannot know whether the
 from __future__ import annotations
 
 from functools import partial
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.core.wire import headers
@@ -25,10 +25,8 @@ _MARKERS: Final = (b"", b"", b"DEL", b"", b"PURGE")
 An empty string stands for a put, ``DEL`` deletes a key, and ``PURGE`` also removes the key's earlier values.
 """
 
-A = TypeVar("A", bound=Burst | Contend | KeyValue)
 
-
-class _Writer(Generic[A]):
+class _Writer[A: Burst | Contend | KeyValue]:
     """The base class for clients that perform ``action.count`` rounds of writes over one session."""
 
     def __init__(self, app: Application, action: A, number: int) -> None:

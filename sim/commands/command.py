@@ -12,7 +12,7 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from rich.table import Table
 
@@ -459,4 +459,4 @@ def _list_scenarios(args: Namespace) -> int:
     return Exit.PASSED
 
 
-Command: TypeAlias = Callable[[Namespace], int]
+Command = Callable[[Namespace], int]

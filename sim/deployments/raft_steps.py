@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
 from functools import partial
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import DiskStore
@@ -36,7 +36,7 @@ from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
-StepAction: TypeAlias = Callable[[Raft, Nanos], object]
+StepAction = Callable[[Raft, Nanos], object]
 """An action to perform on a server's Raft node, given the time on that server's clock."""
 
 _RULES: Final = tuple(rule.name for rule in fields(RaftRules))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes import codec, frames
@@ -47,7 +47,7 @@ class RouteWork:
         self.action = action
 
 
-MemberEvent: TypeAlias = NodeEvent | RouteWork
+MemberEvent = NodeEvent | RouteWork
 
 
 @final

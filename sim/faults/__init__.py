@@ -8,7 +8,7 @@ is the first server that is up.
 from __future__ import annotations
 
 import re
-from typing import Final, TypeAlias
+from typing import Final
 
 from sim.faults.ambushes import Ambush, Blow, Victim
 from sim.faults.clocks import ClockDrift, ClockJump
@@ -50,7 +50,7 @@ __all__ = [
     "StaleRestore", "StepDown", "Swizzle", "Truncation", "Upgrade", "Victim", "describe", "targets",
 ]  # fmt: skip
 
-Fault: TypeAlias = (
+Fault = (
     Kill
     | PowerFailure
     | Pause

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Annotated, TypeAlias, final
+from typing import Annotated, final
 
 import msgspec
 
@@ -11,7 +11,7 @@ from refjs.core.types.units import MILLISECOND
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import SignedMillis
 
-Drift: TypeAlias = Annotated[int, msgspec.Meta(ge=-999_998, le=999_999)]
+Drift = Annotated[int, msgspec.Meta(ge=-999_998, le=999_999)]
 """The valid range of clock drift. A clock must keep advancing, even while it runs 10 % slower after being set back."""
 
 

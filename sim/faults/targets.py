@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, unique
-from typing import Annotated, Final, Protocol, TypeAlias, final, runtime_checkable
+from typing import Annotated, Final, Protocol, final, runtime_checkable
 
 import msgspec
 
@@ -31,8 +31,8 @@ from sim.world.world import Action, World
 
 LEADER: Final = "leader"
 
-Targets: TypeAlias = Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
-Heal: TypeAlias = Callable[[], None]
+Targets = Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+Heal = Callable[[], None]
 """A function that undoes a fault and is called exactly once."""
 
 

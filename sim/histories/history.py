@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 import msgspec
 
@@ -38,8 +38,6 @@ from sim.histories.records import (
 from sim.histories.refusals import Refusals
 from sim.world.capture import Capture
 from sim.world.scheduler import Scheduler
-
-R = TypeVar("R", bound=Record)
 
 _FIRST_LINE: Final = "a history must start with a `began` record"
 
@@ -117,7 +115,7 @@ class History:
             client, request, error = found
             self.add(Reanswered(self.now, client, "", request, error))
 
-    def of(self, kind: type[R]) -> Iterator[R]:
+    def of[R: Record](self, kind: type[R]) -> Iterator[R]:
         """Yield the records of the given type, in order."""
         return (record for record in self.records if type(record) is kind)  # much faster than isinstance when compiled
 

@@ -7,7 +7,7 @@ docs/study-failures/histories.md explains how to record a history from another s
 from __future__ import annotations
 
 from enum import StrEnum, unique
-from typing import Final, Literal, TypeAlias, final
+from typing import Final, Literal, final
 
 import msgspec
 
@@ -753,7 +753,7 @@ class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
     request: str = ""
 
 
-Record: TypeAlias = (
+Record = (
     Began
     | Invoked
     | Completed

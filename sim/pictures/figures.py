@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import cycle
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
@@ -20,7 +20,7 @@ from sim.checkers.evidence import Evidence, collect
 from sim.histories.history import History
 from sim.world.capture import LogPosition
 
-LegendLocation: TypeAlias = Literal["best", "upper left", "upper right", "lower left", "lower right"]
+type LegendLocation = Literal["best", "upper left", "upper right", "lower left", "lower right"]
 
 COLORS: Final = ("#2a6fbb", "#d9822b", "#3a9d5d", "#8e5bb5", "#c2477f", "#3aa3a8")
 """A palette whose colours also differ in lightness, so that colour-blind readers can distinguish them."""

@@ -8,7 +8,7 @@ first election takes.
 from __future__ import annotations
 
 from enum import StrEnum, unique
-from typing import Annotated, Final, TypeAlias, final
+from typing import Annotated, Final, final
 
 import msgspec
 
@@ -459,10 +459,10 @@ class CrashService(_Action, tag="crash_service", frozen=True):
     lasting_ms: Millis
 
 
-Administration: TypeAlias = Purge | Update | UpdateConsumer | PauseConsumer | Delete | DeleteMessages | RemovePeer
+Administration = Purge | Update | UpdateConsumer | PauseConsumer | Delete | DeleteMessages | RemovePeer
 """The administrator actions that are sent only once, and are not retried after an error response."""
 
-Action: TypeAlias = (
+Action = (
     AddStream
     | AddConsumer
     | Scale
@@ -494,9 +494,9 @@ Action: TypeAlias = (
     | CrashService
 )
 
-Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
+Serving = Publish | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
 """The workload actions that a named client performs."""
-Examination: TypeAlias = Converse | Play | Backup | Meddle | Survey
+Examination = Converse | Play | Backup | Meddle | Survey
 """The actions that test the server step by step. Each of these actions starts after the previous one has finished."""
 
 

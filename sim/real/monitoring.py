@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 import msgspec
 
@@ -18,8 +18,6 @@ from sim.histories.history import History
 from sim.histories.records import Mark, Sized
 from sim.real.processes import RealHost
 from sim.world.server import ProcessState
-
-T = TypeVar("T")
 
 SAMPLE_NS: Final[Nanos] = 500 * MILLISECOND
 _SAMPLES_PER_COUNT: Final = 4
@@ -97,7 +95,7 @@ class _Group(msgspec.Struct, frozen=True):
     peers: dict[str, Peer] | None = None
 
 
-def fetch_monitoring_page(
+def fetch_monitoring_page[T](
     live: Live, host: RealHost, path: str, kind: type[T], done: Callable[[T | None], None]
 ) -> None:
     """Request a monitoring page, and call ``done`` once with its content, or with None if the request fails."""

@@ -78,8 +78,9 @@ def start_server(name: str) -> None:
     """Start a server whose routes pass through the proxy."""
     config = CONFIG | {"server_name": name, "listen": address(name, "client"), "http": address(name, "http")}
     config["jetstream"] = CONFIG["jetstream"] | {"store_dir": str(work_folder() / name)}
-    config["cluster"] = CONFIG["cluster"] | {"listen": address(name, "route"), "advertise": address(name, "proxy")}
-    config["cluster"]["routes"] = [f"nats://{address(each, 'proxy')}" for each in SERVERS]
+    routes = [f"nats://{address(each, 'proxy')}" for each in SERVERS]
+    cluster = {"listen": address(name, "route"), "advertise": address(name, "proxy"), "routes": routes}
+    config["cluster"] = CONFIG["cluster"] | cluster
     path = work_folder() / f"{name}.conf"
     path.write_text(json.dumps(config, indent=1))
     words = shlex.split(COMMANDS[-1 if name in upgraded else 0].replace("{name}", name))

@@ -6,7 +6,7 @@ as indexes into ``names``, ``kinds`` or ``texts``, so a page with 100,000 events
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 
@@ -25,7 +25,7 @@ from sim.histories.records import Began, Mark
 from sim.world.capture import Capture
 from sim.world.world import NEVER
 
-Row: TypeAlias = tuple[int, ...]
+Row = tuple[int, ...]
 
 _NOBODY: Final = Began("a run", 0, (), ())
 

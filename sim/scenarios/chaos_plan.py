@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.types.rng import Rng
 from sim.faults import (
@@ -42,7 +42,7 @@ _HEAL_MS: Final = 60_000
 _END_MS: Final = 90_000
 _SPECIAL_ONE_IN: Final = 10
 
-FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], str, int, int], Fault]
+type FaultGenerator = Callable[[Rng, tuple[str, ...], str, int, int], Fault]
 """A function that generates one kind of fault from the server names, target, start time and duration."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.types.rng import Rng
 from sim.deployments.jetstream_cluster import JetStreamCluster
@@ -25,7 +25,7 @@ _FIRST_MS: Final = 15_000
 _HEAL_MS: Final = 60_000
 _END_MS: Final = 95_000
 
-FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], int], tuple[Fault, ...]]
+type FaultGenerator = Callable[[Rng, tuple[str, ...], int], tuple[Fault, ...]]
 """A function that generates the faults that start at a given time, in milliseconds."""
 
 

@@ -40,6 +40,6 @@ def _find_assert_condition(frame: FrameSummary) -> str:
     line = linecache.getline(frame.filename, frame.lineno or 0).strip()
     try:
         (statement,) = ast.parse(line).body
-    except (SyntaxError, ValueError):  # The statement spans several lines, or the source is not installed.
+    except SyntaxError, ValueError:  # The statement spans several lines, or the source is not installed.
         return ""
     return ast.unparse(statement.test) if isinstance(statement, ast.Assert) else ""

@@ -15,7 +15,7 @@ from functools import cache, partial, wraps
 from pathlib import Path
 from traceback import extract_tb
 from types import ModuleType
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
@@ -38,9 +38,6 @@ from sim.world.setup import Setup
 _NAME: Final = re.compile(r"(?P<file>.+\.py)(?::(?P<name>.*))?", re.DOTALL)
 
 _FINDINGS: Final = "a list of violations (empty if the property holds)"
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class BadScenarioError(BadInputError):
@@ -145,7 +142,7 @@ def _is_verdict_like(found: object) -> bool:
     return isinstance(found, Verdict | list)
 
 
-def _wrap_with_scenario_errors(
+def _wrap_with_scenario_errors[**P, T](
     function: Callable[P, T], path: Path, is_right: Callable[[object], bool], what: str
 ) -> Callable[P, T]:
     """Wrap a user's function so that an exception or a bad return value raises ``BadScenarioError``."""

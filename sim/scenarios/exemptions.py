@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from sim.checkers.catalogue import PROPERTY_IDS
 
-Exemption: TypeAlias = Mapping[str, str]
+type Exemption = Mapping[str, str]
 """Maps each property that a scenario does not check to the reason."""
 
 STANDALONE: Final = dict.fromkeys(

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_origin
+from typing import Annotated, Final, final, get_args, get_origin
 
 import msgspec
 
@@ -22,9 +22,6 @@ ELECTION_MS: Final = 600, 2_000
 """The approximate time range that a cluster with shortened timeouts needs to replace a lost leader."""
 CUES_OF_ANY_PLAN: Final = tuple(cue for cue in Cue if cue not in LONG_WORK_CUES)
 """The other cues need the workload of ``long_operations``."""
-
-T = TypeVar("T")
-S = TypeVar("S", bound=msgspec.Struct)
 
 
 @final
@@ -43,16 +40,16 @@ class Scope:
     """The servers that may join the cluster later in the run."""
 
 
-FieldGenerator: TypeAlias = Callable[[Rng, Scope], object]
+type FieldGenerator = Callable[[Rng, Scope], object]
 
 
-def random_subset(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
+def random_subset[T](rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
     """Return a random non-empty subset of ``choices``, in the original order."""
     chosen = tuple(each for each in choices if rng.below(2))
     return chosen or (pick_one(rng, choices),)
 
 
-def shuffled(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
+def shuffled[T](rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
     """Return the elements of ``choices`` in random order."""
     left, order = list(choices), list[T]()
     while left:
@@ -178,7 +175,7 @@ class CannotGenerateError(Exception):
     """A required field has neither a generator nor a default value."""
 
 
-def generate_fault_or_action(rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
+def generate_fault_or_action[S: msgspec.Struct](rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
     """Return a random instance of a fault or action class.
 
     Raises ``CannotGenerateError`` if a required field has no generator.
@@ -197,7 +194,7 @@ def generate_fault_or_action(rng: Rng, kind: type[S], scope: Scope, **given: obj
     return msgspec.convert(values, kind, str_keys=True, strict=False)
 
 
-def regenerate_one_field(rng: Rng, step: S, scope: Scope) -> S:
+def regenerate_one_field[S: msgspec.Struct](rng: Rng, step: S, scope: Scope) -> S:
     """Return a copy of a fault or action with a new random value in one field."""
     field = pick_one(rng, msgspec.structs.fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:

@@ -9,7 +9,7 @@ for the stream's name in lower case.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -27,8 +27,8 @@ from refjs.core.types.units import MILLISECOND, SECOND
 from sim.scenarios.field_generator import shuffled
 from sim.world.choices import pick_one
 
-Config: TypeAlias = dict[str, object]
-Headers: TypeAlias = dict[str, str]
+Config = dict[str, object]
+Headers = dict[str, str]
 
 TAG: Final = "any"
 """A placement tag that every server has."""

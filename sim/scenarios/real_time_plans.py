@@ -6,7 +6,7 @@ suite, which reads the server's own field tables. A field that is added to the s
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import asdict, replace
 
@@ -30,8 +30,6 @@ from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.choices import pick_one
 from sim.world.releases import Release
 from sim.world.setup import Setup
-
-Timed = TypeVar("Timed", bound=f.Fault | a.Action)
 
 _STRETCH: Final = 6
 """The factor that turns the generator's time for an election into that of nats-server."""
@@ -113,7 +111,7 @@ def _stretch_time(at_ms: int) -> int:
     return max(0, at_ms - BEGIN_MS) * _STRETCH
 
 
-def _stretch_step(step: Timed, delay_ms: int) -> Timed:
+def _stretch_step[Timed: f.Fault | a.Action](step: Timed, delay_ms: int) -> Timed:
     times = {name: value * _STRETCH for name, value in asdict(step).items() if name.endswith("_ms")}
     return replace(step, **times | {"at_ms": _stretch_time(step.at_ms) + delay_ms})
 

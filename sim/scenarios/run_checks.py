@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.types.units import MILLISECOND
 from sim.checkers.availability import L6
@@ -67,7 +67,7 @@ _SAMPLED: Final = "real processes do not report the exact times of leadership ch
 _SETTLED: Final = "the run ended early, because every group had a leader"
 
 
-CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
+CustomChecker = Callable[[Evidence], Verdict | Iterable[str]]
 """A user-defined checker. The function's name is the property's name, and its docstring describes the property.
 
 A user-defined checker returns either a ``Verdict`` or a list of violations, which is empty if the property holds.

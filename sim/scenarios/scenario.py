@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import process_time
-from typing import Final, Protocol, TypeAlias, final
+from typing import Final, Protocol, final
 
 import msgspec
 from simpy.events import ProcessGenerator
@@ -69,10 +69,10 @@ class Cluster(Deployment, Protocol):
         """
 
 
-Deploy: TypeAlias = Callable[[World, Network, History, Setup, tuple[Action, ...]], Cluster]
-Guest: TypeAlias = Callable[[World, History, Cluster, Plan], AbstractContextManager[None]]
-Process: TypeAlias = Callable[[World, Cluster], ProcessGenerator]
-Planner: TypeAlias = Callable[[Rng, tuple[str, ...]], Plan]
+Deploy = Callable[[World, Network, History, Setup, tuple[Action, ...]], Cluster]
+Guest = Callable[[World, History, Cluster, Plan], AbstractContextManager[None]]
+Process = Callable[[World, Cluster], ProcessGenerator]
+Planner = Callable[[Rng, tuple[str, ...]], Plan]
 
 
 @final
@@ -179,7 +179,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     try:
         with infrequent_gc(), watchdog:
             _execute_plan(scenario, world, history, plan)
-    except (BadPlanError, BdbQuit):  # A debugger raises BdbQuit when the user quits.
+    except BadPlanError, BdbQuit:  # A debugger raises BdbQuit when the user quits.
         raise
     except StuckError as error:
         history.add(Failed(world.now, "time", (str(error),), record_from_exception(world.now, error).request))

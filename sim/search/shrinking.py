@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
@@ -59,15 +59,15 @@ AT_ONCE: Final = frozenset(
 _CUTS: Final = (1 / 16, 1 / 8, 1 / 4, 1 / 2, 3 / 4, 7 / 8)
 """The fractions of a run's length at which the shrinker tries to end the run, starting with the cheapest."""
 
-Runner: TypeAlias = Callable[[Plan], Run]
-Steps: TypeAlias = Generator[Plan, Run | None, None]
+Runner = Callable[[Plan], Run]
+Steps = Generator[Plan, Run | None]
 """A generator of smaller plans.
 
 After yielding a plan, the generator receives the plan's run if the run reproduced the failure, and None otherwise.
 """
-Part: TypeAlias = tuple[str, int]
+Part = tuple[str, int]
 """A removable part of a plan: ``fault``, ``action`` or the name of an action's setting, and its index."""
-Writing: TypeAlias = Publish | Contend | KeyValue | Burst
+Writing = Publish | Contend | KeyValue | Burst
 
 
 @final

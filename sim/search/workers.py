@@ -7,14 +7,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from refjs.search.workers import Case, InlineWorker, ProcessPool, Result, Workers
+from refjs.search.workers import InlineWorker, ProcessPool, Workers
 from refjs.support.bad_input import BadInputError
 from refjs.support.lazy_names import missing_extra_message
 from sim.scenarios.scenario import COLLECTIONS, infrequent_gc
 
 
 @contextmanager
-def open_workers(
+def open_workers[Case, Result](
     play: Callable[[Case], Result], jobs: int | None, scheduler: str = ""
 ) -> Iterator[Workers[Case, Result]]:
     """Yield the Dask cluster at ``scheduler``, or else ``jobs`` processes. None means one per core.

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace
 from sim.traces.adaptation import ADDED, STEP_DOWN
 from sim.traces.differences import Difference
 
-_Test: TypeAlias = Callable[[Step], bool]
+type _Test = Callable[[Step], bool]
 
 _STATUS_OF_COPY: Final = re.compile(r"(?<!config)\.(?:mirror|sources)(?:\[\d+\])?(?:\.(\w+))?$")
 """Matches the place of a mirror's or source's status in a stream info, and captures the field, if any."""

@@ -88,7 +88,7 @@ def parse_stream_or_consumer_info(text: str, path: str) -> StreamFile | Consumer
     text = _STRING_OR_COMMENT.sub(lambda found: found[1] or " ", text)
     try:
         data = msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         if _INFO_KEY.search(text):
             raise BadSettingsError(f"{path} is not valid JSON; save the output of one `nats` command in it") from None
         return None

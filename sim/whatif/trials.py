@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import product
 from math import inf
-from typing import Final, Generic, Literal, TypeVar, final
+from typing import Final, Literal, final
 
 import msgspec
 
@@ -24,7 +24,6 @@ from sim.world.releases import Release
 _STARTS_MS: Final = (START_MS, 3 * START_MS, 9 * START_MS)
 """The start times to try. Split votes can delay the first election, and so the creation of the stream."""
 
-Number = TypeVar("Number", int, float)
 Figure = Literal["lost", "stall_seconds", "consumer_stall_seconds", "duplicates", "stored_twice"]
 
 
@@ -51,7 +50,7 @@ class Trial:
 
 
 @final
-class Spread(msgspec.Struct, Generic[Number], frozen=True):
+class Spread[Number: (int, float)](msgspec.Struct, frozen=True):
     """The median and the largest of some values. None stands for an unbounded value: all messages, or no recovery."""
 
     median: Number | None
@@ -138,6 +137,6 @@ def figure_or_infinity(value: float | None) -> float:
     return inf if value is None else value
 
 
-def _median_and_worst(values: Sequence[Number | None]) -> Spread[Number]:
+def _median_and_worst[Number: (int, float)](values: Sequence[Number | None]) -> Spread[Number]:
     ordered = sorted(values, key=figure_or_infinity)
     return Spread(ordered[len(ordered) // 2], ordered[-1])

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from refjs.core.types.rng import Rng
 
-T = TypeVar("T")
 
-
-def pick_one(rng: Rng, choices: Sequence[T]) -> T:
+def pick_one[T](rng: Rng, choices: Sequence[T]) -> T:
     """Return a random element of ``choices``."""
     return choices[rng.below(len(choices))]

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import StrEnum, unique
-from typing import TypeAlias, final
+from typing import final
 
-Listener: TypeAlias = Callable[[str], None]
+Listener = Callable[[str], None]
 """A callback that is called with a server's name while that server is still processing an event."""
 
 

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum, unique
 from functools import partial
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.storage.disk import DiskError, DiskFull, Unreadable
 from refjs.core.types.rng import Rng
@@ -124,8 +124,8 @@ class _Done:
     """A placeholder in the queue of unsynced writes, for a write that is already durable or was discarded."""
 
 
-_Rare: TypeAlias = _Truncate | _Replace | _Overwrite | _Link | _Remove | _Stray | _Done
-_Write: TypeAlias = _Append | _Rare
+type _Rare = _Truncate | _Replace | _Overwrite | _Link | _Remove | _Stray | _Done
+type _Write = _Append | _Rare
 
 
 @final
@@ -149,7 +149,7 @@ class _File:
         return self._data
 
 
-_Files: TypeAlias = dict[str, _File]
+type _Files = dict[str, _File]
 
 
 def _apply_write(files: _Files, write: _Write) -> None:

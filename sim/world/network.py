@@ -15,7 +15,7 @@ the clog is removed.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 
@@ -27,8 +27,8 @@ from sim.world.world import World
 
 __all__ = ["MILLION", "Network", "Pair", "Pipe", "between", "both_ways", "full_mesh"]
 
-Deliver: TypeAlias = Callable[[], None]
-Pair: TypeAlias = tuple[str, str]
+Deliver = Callable[[], None]
+Pair = tuple[str, str]
 """A directed link, as a (source, target) pair."""
 
 RETRANSMIT_NS: Final = 200 * MILLISECOND

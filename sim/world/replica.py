@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.cluster.groups.membership_change import reshape
 from refjs.core.raft.config import RaftConfig
@@ -100,9 +100,9 @@ class Forget:
     """Delete the Raft group's data from disk and restart. Only a replica with a simulated bug requests this."""
 
 
-Answer: TypeAlias = Callable[[int, str], None]
-Event: TypeAlias = Heard | Asked | Synced | Due | Ordered
-Effect: TypeAlias = SendMessage | Sync | Reply | Forget
+Answer = Callable[[int, str], None]
+Event = Heard | Asked | Synced | Due | Ordered
+type Effect = SendMessage | Sync | Reply | Forget
 
 
 class Replica:

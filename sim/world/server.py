@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 from enum import StrEnum, unique
-from typing import Generic, TypeVar, final
+from typing import final
 
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.units import Nanos
@@ -21,10 +21,8 @@ from sim.world.disk import Fate, PowerCut, SimDisk
 from sim.world.message_text import describe_event
 from sim.world.world import NEVER, World
 
-E = TypeVar("E")
 
-
-class Machine(ABC, Generic[E]):
+class Machine[E](ABC):
     """An adapter that runs one type of node on a simulated server.
 
     All times are in nanoseconds since the Unix epoch, according to the server's own clock.
@@ -74,7 +72,7 @@ class ProcessState(StrEnum):
 
 
 @final
-class Server(Generic[E]):
+class Server[E]:
     """A server process with its own clock and disk."""
 
     __slots__ = (
@@ -312,7 +310,7 @@ class Server(Generic[E]):
 
 
 @final
-class Arrival(Generic[E]):
+class Arrival[E]:
     """An event in flight to a server. The network calls this object to deliver the event."""
 
     __slots__ = ("_event", "_server")
@@ -326,7 +324,7 @@ class Arrival(Generic[E]):
 
 
 @final
-class _HandOver(Generic[E]):
+class _HandOver[E]:
     """A callback that delivers an event to a server, unless the server process has terminated in the meantime."""
 
     __slots__ = ("_event", "_generation", "_server")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.account.config import SecurityConfig
 from refjs.core.engine.server_quota import JetStreamBounds
@@ -51,4 +51,4 @@ class TraceSettings:
     bounds: JetStreamBounds
 
 
-Settings: TypeAlias = ServerSettings | AccountSettings | NewKey
+Settings = ServerSettings | AccountSettings | NewKey

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 from sys import intern
-from typing import Annotated, Final, TypeAlias, final
+from typing import Annotated, Final, final
 
 import msgspec
 
@@ -15,8 +15,8 @@ from sim.limits import YEAR_MS, Millis, Number, SyncInterval
 from sim.world.releases import Release
 from sim.world.topology import Shape
 
-Length: TypeAlias = Annotated[Nanos, msgspec.Meta(ge=0, le=YEAR_MS * MILLISECOND)]
-Ppm: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
+Length = Annotated[Nanos, msgspec.Meta(ge=0, le=YEAR_MS * MILLISECOND)]
+Ppm = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 
 
 @final

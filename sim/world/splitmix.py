@@ -7,13 +7,13 @@ need no random numbers, such as listing the scenarios, do not import NumPy.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 
 from refjs.core.types.rng import FIRST_MIX, SECOND_MIX, STEP
 
-Numbers: TypeAlias = "np.ndarray[tuple[int], np.dtype[np.uint64]]"
+type Numbers = "np.ndarray[tuple[int], np.dtype[np.uint64]]"
 
 ROLLED: Final = 1024
 _STEPS: Final = np.arange(1, ROLLED + 1, dtype=np.uint64) * np.uint64(STEP)

@@ -13,7 +13,7 @@ from enum import StrEnum, unique
 from functools import lru_cache
 from itertools import combinations, pairwise, permutations
 from math import log
-from typing import TYPE_CHECKING, Final, TypeAlias, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final
 
 from refjs.core.types.units import MILLISECOND, Nanos
 from sim.world.batched_rng import BatchedRng
@@ -21,7 +21,7 @@ from sim.world.batched_rng import BatchedRng
 if TYPE_CHECKING:
     import networkx as nx  # imported lazily, because networkx would double the simulator's import time
 
-Graph: TypeAlias = "nx.Graph[str]"
+type Graph = "nx.Graph[str]"
 
 MILLION: Final = 1_000_000
 _STEPS: Final = 1024

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from hashlib import blake2b
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import simpy
 from simpy.events import NORMAL, URGENT, EventPriority
@@ -21,7 +21,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import Nanos
 from sim.world.cues import Cues
 
-Action: TypeAlias = Callable[[], None]
+Action = Callable[[], None]
 
 EPOCH_NS: Final[Nanos] = 1_767_225_600_000_000_000
 """The true wall-clock time at the start of every simulation: 2026-01-01T00:00:00Z."""

@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, Self, TypeAlias, final
+from typing import Any, Final, Self, final
 
 import pytest
 
@@ -26,8 +26,8 @@ from refjs.core.types.units import Nanos
 from refjs.core.wire import encode
 from refjs.core.wire.client import ClientParser, MsgReceived
 
-Rewrite: TypeAlias = Callable[[bytes], bytes]
-Object: TypeAlias = dict[str, Any]
+type Rewrite = Callable[[bytes], bytes]
+Object = dict[str, Any]
 
 _COMPACT: Final = (",", ":")
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import count
 from random import Random
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import pytest
 
@@ -29,7 +29,7 @@ from refjs.search.confirmation import Counts, Side
 from tests.support import toolchains
 from tools.tidy import ROOT
 
-Server: TypeAlias = Callable[[Trace], Observations]
+Server = Callable[[Trace], Observations]
 
 _OLD: Final[Server] = partial(normalized_refjs_replies, profile=profile("2.10.25"))
 _WORKFLOW: Final = ROOT / "examples/gate/conformance.yml"

@@ -7,7 +7,7 @@ import inspect
 import json
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import wraps
-from typing import Any, Final, ParamSpec, final
+from typing import Any, Final, final
 
 import nats
 from nats.aio.client import Client
@@ -16,16 +16,15 @@ from nats.aio.msg import Msg
 from refjs.control import AsyncControl
 from tests.support.waiting import until_async
 
-_P = ParamSpec("_P")
 PATIENCE: Final = 20
 _OPEN: Final[list[Client]] = []
 
 
-def coroutine(test: Callable[_P, Coroutine[Any, Any, None]]) -> Callable[_P, None]:
+def coroutine[**P](test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
     """Run a test in an event loop, and close its connections afterwards."""
 
     @wraps(test)
-    def run(*arguments: _P.args, **fixtures: _P.kwargs) -> None:
+    def run(*arguments: P.args, **fixtures: P.kwargs) -> None:
         async def main() -> None:
             try:
                 await test(*arguments, **fixtures)

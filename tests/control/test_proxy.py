@@ -206,7 +206,7 @@ def test_frames_are_a_prefix_of_any_input(parts: list[bytes]) -> None:
         try:
             while True:
                 read += await read_frame(reader, 1 << 20)
-        except (EOFError, asyncio.LimitOverrunError):
+        except EOFError, asyncio.LimitOverrunError:
             return read
 
     assert b"".join(parts).startswith(asyncio.run(read_all()))

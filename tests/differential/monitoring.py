@@ -7,13 +7,13 @@ import re
 import socket
 import urllib.error
 import urllib.request
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from refjs.testing.peer import ServerProcess
 from tests.differential.go_words import in_common_words
 from tests.support.waiting import until
 
-Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
+type Json = "dict[str, Json] | list[Json] | str | int | float | bool | None"
 
 CONNECT: Final = b'CONNECT {"verbose":false,"lang":"raw","version":"1","protocol":1,"headers":true,"name":"%b"}\r\n'
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 from hypothesis import given
@@ -24,7 +24,7 @@ from tests.support.requester import Json, Requester, error_of
 
 pytestmark = pytest.mark.peer
 
-Decoder: TypeAlias = Callable[[bytes, Profile], object]
+Decoder = Callable[[bytes, Profile], object]
 
 ENDPOINTS: Final[list[tuple[str, Decoder]]] = [
     ("STREAM.CREATE.Z", stream_config_request.decode_stream_config),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -14,7 +14,7 @@ from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
 
-Step: TypeAlias = tuple[str, bytes]
+Step = tuple[str, bytes]
 
 BODIES: Final = [b"{", b"x", b'{"foo":1}', b"[]", b"null", b""]
 ENDPOINTS: Final = [

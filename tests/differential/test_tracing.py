@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import nats
 import pytest
@@ -19,7 +19,7 @@ from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
-Seen: TypeAlias = "list[tuple[str, object]]"
+type Seen = "list[tuple[str, object]]"
 
 CONFIG: Final = """
 accounts {

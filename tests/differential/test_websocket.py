@@ -10,7 +10,7 @@ import re
 import socket
 import struct
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 import pytest
 
@@ -34,8 +34,6 @@ from tests.support.websocket_bytes import (
     read,
     request,
 )
-
-T = TypeVar("T")
 
 TIMEOUT_SECONDS: Final = 0.2
 QUIET_SECONDS: Final = 0.03
@@ -127,7 +125,7 @@ class Pair:
         self._real.close()
         self._serving.__exit__()
 
-    def hear(self, sent: Sequence[bytes], shown: Callable[[list[bytes]], T]) -> tuple[T, T]:
+    def hear[T](self, sent: Sequence[bytes], shown: Callable[[list[bytes]], T]) -> tuple[T, T]:
         """Return what is ``shown`` of both servers' responses. Retry with longer timeouts until they agree."""
         real = ours = None
         for timeout in _PATIENCES:

@@ -6,7 +6,7 @@ import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -16,7 +16,7 @@ from tests.interop.test_nats_command import ask, without_numbers
 
 pytestmark = [pytest.mark.interop, pytest.mark.peer]
 
-Pair: TypeAlias = tuple[ClusterProcesses, ClusterProcesses]
+Pair = tuple[ClusterProcesses, ClusterProcesses]
 
 _CONFIG: Final = """
 accounts {

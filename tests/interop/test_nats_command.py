@@ -8,7 +8,7 @@ import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -27,7 +27,7 @@ accounts {
 system_account: SYS
 """
 
-Shape: TypeAlias = "dict[str, Shape] | list[Shape] | str"
+type Shape = "dict[str, Shape] | list[Shape] | str"
 
 _AS_USER: Final = (
     "pub orders.a hello",

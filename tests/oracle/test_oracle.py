@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import pytest
 from hypothesis import given
@@ -21,7 +21,7 @@ from refjs.oracle.command import Oracle
 from refjs.oracle.question import _MESSAGE, _SENT, OPS, SIZE_MAX
 from tools.tidy import ROOT
 
-Answer: TypeAlias = dict[str, Any]
+Answer = dict[str, Any]
 
 PAGE: Final = (ROOT / "docs" / "test-an-implementation" / "oracle.md").read_text(encoding="utf-8")
 EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "msgspec", "nacl", "rich", "uvloop", "wsproto")

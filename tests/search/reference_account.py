@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, NamedTuple, TypeAlias, get_args
+from typing import Any, Final, NamedTuple, get_args
 
 from refjs.core.types.time_text import parse_duration
 from refjs.reference import (
@@ -52,7 +52,7 @@ _REQUEST: Final = re.compile(r"\$JS\.API\.((?:[A-Z]+\.)+)([\w-]+)(?:\.([\w-]+))?
 _FAST: Final = re.compile(r".+\.([^.]+)\.(?:(-?\d+)|[a-z]+)\.(fail|ok)\.(\d+)\.([0-4])\.\$FI")
 _ONLY_IN_REFERENCE: Final = {"deadline", "messages", "status", "contents", "received_bytes", "heartbeats"}
 
-Reply: TypeAlias = "Sequence[Fields] | PullRequest | None"
+type Reply = "Sequence[Fields] | PullRequest | None"
 """The fields that each reply must have, a pull request that collects its messages, or None if a step is skipped."""
 
 

@@ -11,11 +11,9 @@ from collections.abc import Mapping
 from dataclasses import is_dataclass
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, Literal, get_args, get_origin, get_type_hints
 
 from refjs.core.types.time_text import parse_time
-
-_T = TypeVar("_T")
 
 WITHOUT_EFFECT: Final[Mapping[str, tuple[object, ...]]] = {
     "metadata": ({"k": "v"}, {"k": "w", "l": ""}, {"_nats.ver": "x"}),
@@ -65,7 +63,7 @@ def field_types(record: type) -> Mapping[str, Any]:
     return get_type_hints(record)
 
 
-def build_record(record: type[_T], body: Mapping[str, Any]) -> _T:
+def build_record[T](record: type[T], body: Mapping[str, Any]) -> T:
     """Return the dataclass instance that ``body`` describes."""
     kind: type = record  # mypy does not regard ``type[_T]`` as hashable.
     try:

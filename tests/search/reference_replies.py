@@ -10,7 +10,7 @@ import re
 from base64 import b64encode
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from refjs.core.wire.client import MsgReceived
 from refjs.reference import ApiError, ConsumerConfig, JetStream, PubAck, StreamConfig
@@ -22,7 +22,7 @@ from refjs.reference.reading import DirectReply
 from refjs.reference.time_text import format_time
 from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 
-Fields: TypeAlias = Mapping[str, Any]
+Fields = Mapping[str, Any]
 
 _CHOSEN_BY_SERVER: Final = re.compile(r"(?<=^Nats-Pin-Id: ).+|^(Nats-Stream-Source: (?:[^ ]+ ){5})\w{8}$")
 _NOT_ECHOED: Final = ("priority_timeout", "durable", "opt_start_time", "pause_until", "persist_mode")

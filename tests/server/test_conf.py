@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 from hypothesis import given
@@ -13,7 +12,7 @@ from refjs.conf.digest import compute_config_digest
 from refjs.conf.parser import parse_file, parse_text
 from refjs.conf.values import ConfigError, Value
 
-Plain: TypeAlias = "str | int | bool | list[Plain] | dict[str, Plain]"
+type Plain = "str | int | bool | list[Plain] | dict[str, Plain]"
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"))
 keys = texts.filter(lambda key: not {"'", '"'} <= {*key})  # Keys have no escapes.

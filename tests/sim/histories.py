@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import FINDINGS_SHOWN, Kind, Verdict
@@ -28,7 +27,7 @@ from sim.histories.records import (
     StreamTerms,
 )
 
-Records: TypeAlias = Iterable[Record | Iterable[Record]]
+Records = Iterable[Record | Iterable[Record]]
 """A history as tests write it: records, and groups of records."""
 
 SECOND = 1_000_000_000

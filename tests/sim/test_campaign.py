@@ -59,7 +59,7 @@ def test_rows_are_printed_in_seed_order_as_runs_finish(
     """A row is printed as soon as its run and all earlier ones have finished."""
     printed: list[int] = []
 
-    def slow(name: str, seeds: Iterable[int], **_: object) -> Generator[Row, None, None]:
+    def slow(name: str, seeds: Iterable[int], **_: object) -> Generator[Row]:
         assert list(seeds) == [0, 1, 2]
         for seed in (1, 0, 2):
             yield Row(name, seed, Kind.OK, (), "", "", 0, 0, 0.0, "")

@@ -36,7 +36,7 @@ async def create_stream(client: Client, name: str = STREAM, replicas: int = 3) -
     while True:
         try:
             await client.jetstream(timeout=2).add_stream(name=name, subjects=[f"{name}.>"], num_replicas=replicas)
-        except (Error, JetStreamError):
+        except Error, JetStreamError:
             assert time.monotonic() < deadline, "no stream could be created"
             await asyncio.sleep(0.1)
         else:
@@ -63,7 +63,7 @@ class Publisher:
             text = str(len(self.acked))
             try:
                 ack = await streams[0].publish(f"{STREAM}.x", text.encode(), headers={"Nats-Msg-Id": text})
-            except (Error, JetStreamError, OSError):
+            except Error, JetStreamError, OSError:
                 is_unsure = True
                 streams.append(streams.pop(0))
                 await asyncio.sleep(0.01)

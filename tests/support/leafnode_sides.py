@@ -166,7 +166,7 @@ async def asked(client: Client, subject: str, body: bytes = b"") -> bytes:
     async def ask() -> bool:
         try:
             message = await client.request(subject, body, timeout=1, headers={"Asked": "yes"})
-        except (NoRespondersError, NatsTimeoutError):
+        except NoRespondersError, NatsTimeoutError:
             return False
         got.append(message.data)
         return True

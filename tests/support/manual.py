@@ -97,6 +97,6 @@ def is_accepted(line: str) -> bool:
             return isinstance(read, tuple) and not read[1]
         with redirect_stderr(StringIO()), redirect_stdout(StringIO()):
             _build_parser().parse_args(words)
-    except (SystemExit, ValueError):
+    except SystemExit, ValueError:
         return False
     return True

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 from refjs.core.wire import client as wire
 from tests.support.session import Session
 
-Json: TypeAlias = dict[str, "Json"] | list["Json"] | str | int | float | bool | None
+type Json = dict[str, "Json"] | list["Json"] | str | int | float | bool | None
 
 _TIMEOUT_SECONDS: Final = 30.0
 

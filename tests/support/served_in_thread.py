@@ -9,14 +9,13 @@ from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar, final
+from typing import Any, Final, Self, final
 
 from refjs.conf.options import ServerOptions
 from refjs.conf.ports import RANDOM_PORT
 from refjs.server.commands import running
 from refjs.server.server import Server
 
-T = TypeVar("T")
 _PATIENCE: Final = 60.0
 
 
@@ -29,7 +28,7 @@ class Loop:
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._thread.start()
 
-    def call(self, work: Coroutine[Any, Any, T]) -> T:
+    def call[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work`` on the loop, and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(_PATIENCE)
 

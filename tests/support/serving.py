@@ -11,15 +11,13 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Self, TypeVar, final
+from typing import Any, Self, final
 
 import uvloop
 
 from refjs.conf.options import ServerOptions
 from refjs.server.log.logs import Log
 from refjs.server.server import Server
-
-T = TypeVar("T")
 
 HOST = "127.0.0.1"
 TIMEOUT_SECONDS = 30.0
@@ -66,15 +64,15 @@ class Serving:
         """Return a connection to ``port``, or to the client port if it is 0."""
         return socket.create_connection((HOST, port or self.port), TIMEOUT_SECONDS)
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work`` on the server's loop and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(60)
 
-    def begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def begin[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start ``work`` on the server's loop without waiting for it."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
-    def call(self, work: Callable[[], T]) -> T:
+    def call[T](self, work: Callable[[], T]) -> T:
         """Call ``work`` on the server's loop and return its result."""
 
         async def called() -> T:

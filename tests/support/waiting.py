@@ -7,9 +7,7 @@ import inspect
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 _FIRST_PAUSE: Final = 0.002
 _LONGEST_PAUSE: Final = 0.05
@@ -23,7 +21,7 @@ def _pauses(seconds: float) -> Iterator[float]:
         pause = min(1.5 * pause, _LONGEST_PAUSE)
 
 
-def eventually(
+def eventually[T](
     get: Callable[[], T],
     wanted: Callable[[T], object] = bool,
     seconds: float = 40.0,

@@ -13,13 +13,13 @@ from collections import defaultdict
 from collections.abc import Callable
 from importlib import import_module
 from types import FrameType
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.models.proofs.prover import Obligation, check_obligation, list_obligations
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 
-Line: TypeAlias = tuple[str, int]
+Line = tuple[str, int]
 
 _PACKAGES: Final = {
     "stream": "stream store limits duplicate_window expiry search incremental expected_subjects publish_headers",

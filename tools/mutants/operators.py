@@ -10,11 +10,11 @@ import ast
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from tools.mutants.patch import Edit, Function, Mutant, Source, module_source
 
-Change: TypeAlias = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
+Change = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
 """A mutation, given as the operator's name, the original AST node and its replacement."""
 
 _BOUNDARIES: Final[dict[type[ast.cmpop], type[ast.cmpop]]] = {

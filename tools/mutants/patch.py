@@ -21,7 +21,7 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from textwrap import indent
 from types import CodeType
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 
@@ -30,7 +30,7 @@ from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
 from sim.plans.actions import Action
 
-Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
+Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 CATALOGUE: Final = Path(__file__).with_name("catalogue.yaml")
 """The patch file with the mutants that the simulator's checkers must kill."""

@@ -12,13 +12,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from importlib import import_module
 from types import CodeType
-from typing import Final, TypeAlias, TypeVar, final
+from typing import Final, final
 
 from refjs.models.injection import find_function_code_object, override_function_code
 from tools.mutants.patch import Mutant, module_path
 
-T = TypeVar("T")
-_Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]
+type _Sites = dict[tuple[int, str], list[tuple[int, Mutant]]]
 """A module's mutants with their probe numbers, keyed by line number and by the code that each mutant changes."""
 
 _NAME: Final = "_probes_"
@@ -66,7 +65,7 @@ class Probes:
         self._covered.clear()
         return names
 
-    def left(self, number: int, value: T) -> T:
+    def left[T](self, number: int, value: T) -> T:
         """Save the left operand of a comparison on a stack.
 
         A stack is needed because evaluating the right operand may run the same comparison recursively.
@@ -74,7 +73,7 @@ class Probes:
         self._left.setdefault(number, []).append(value)
         return value
 
-    def right(self, number: int, value: T) -> T:
+    def right[T](self, number: int, value: T) -> T:
         """Record coverage if the right operand of a comparison equals the left one."""
         if self._left[number].pop() == value:
             self._covered.add(number)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 import msgspec
 
@@ -23,8 +23,6 @@ from refjs.support.terminal import Progress, escape_control_chars
 from sim.plans.plan import Plan
 from tools.mutants.operators import sample_mutants
 from tools.mutants.patch import CATALOGUE, Mutant, load_patch_mutants
-
-T = TypeVar("T")
 
 TIMEOUT: Final = "never ends"
 """The text that is reported instead of a checker's name if a mutant was killed by exceeding its time limit."""
@@ -165,7 +163,7 @@ def _print_mutant_results(mutants: Sequence[Mutant], results: Iterable[Result], 
     return int(100 * killed < score * total)
 
 
-def read_results(path: Path, kind: type[T]) -> list[T]:
+def read_results[T](path: Path, kind: type[T]) -> list[T]:
     """Read a file of JSON lines that may be missing or may end in an incomplete line."""
     data = read_input_file(path, RECORDS_MAX) if path.exists() else b""
     try:

@@ -15,7 +15,7 @@ from dataclasses import asdict, dataclass, field
 from functools import cache
 from pathlib import Path
 from types import CodeType, FrameType
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 import pytest
 
@@ -50,7 +50,7 @@ class Coverage:
 
 
 _ALIVE: Final = Outcome("", 0)
-Round: TypeAlias = Callable[[str, Path], bool]
+Round = Callable[[str, Path], bool]
 """Decides whether a module's mutants run against the tests of a file."""
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Generator, Sequence
 from itertools import groupby
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.conform.clusters.actions import Action, Verb, Via
 from refjs.conform.clusters.operator import API, NO_RESPONDERS, Operator
@@ -26,7 +26,7 @@ from refjs.conform.language.matching import Json, get_nested_field
 from refjs.conform.owned.setups import SYSTEM
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
-_Waiting: TypeAlias = Generator[None, None, Json]
+_Waiting = Generator[None, None, Json]
 """Yields until something has arrived, and returns it."""
 
 _TIMEOUT: Final[Nanos] = 5 * SECOND
@@ -96,7 +96,7 @@ class _Player:
         else:
             self.operator.perform_action(action, action.server)
 
-    def play_until_server_action(self, trace: Sequence[Action], outcomes: list[Json]) -> Generator[None, None, None]:
+    def play_until_server_action(self, trace: Sequence[Action], outcomes: list[Json]) -> Generator[None]:
         for action in trace[len(outcomes) :]:
             if action.do not in _CLIENT_VERBS:
                 return

@@ -293,7 +293,7 @@ class Processes(Servers):
                 connection.request("GET", path)
                 response = connection.getresponse()
                 return response.status, json.loads(response.read())
-        except (OSError, ValueError, RecursionError, http.client.HTTPException):
+        except OSError, ValueError, RecursionError, http.client.HTTPException:
             return 0, None
 
     def open(self, conn: str, server: str) -> None:

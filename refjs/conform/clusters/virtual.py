@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
-from typing import Final, Protocol, TypeAlias, assert_never
+from typing import Final, Protocol, assert_never
 
 from refjs.core.cluster.groups.group import Group
 from refjs.core.cluster.groups.logs import META
@@ -30,7 +30,7 @@ EPOCH: Final[Nanos] = 1_700_000_000 * SECOND
 LATENCY: Final[Nanos] = 500 * MICROSECOND
 SYNC: Final[Nanos] = MILLISECOND
 
-_Task: TypeAlias = Callable[[], None]
+_Task = Callable[[], None]
 
 
 class End(Protocol):

@@ -10,14 +10,14 @@ import base64
 import ssl
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 
 from refjs.conform.connections.redaction import JWT, SEED, read_key_file, redact_url, split_urls
 from refjs.core.account.claims import nkey
 from refjs.support.input_files import check_input_file
 
-Address: TypeAlias = tuple[str, int]
+Address = tuple[str, int]
 
 ANY_PORT: Final = "{port}"
 """The placeholder for the port in the URL of a server that the suite starts."""

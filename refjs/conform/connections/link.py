@@ -239,7 +239,7 @@ def cut_off_all_links() -> bool:
 def _parse_nonce(greeting: bytes) -> bytes:
     try:
         return str(json.loads(greeting.partition(b"\r\n")[0].removeprefix(b"INFO"))["nonce"]).encode()
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except ValueError, LookupError, TypeError, RecursionError:
         return b""  # The server will reject the signature, unless it needs none.
 
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum, unique
 from random import Random
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -18,8 +18,6 @@ from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.profile import Profile
-
-_T = TypeVar("_T")
 
 _PACE: Final = 12
 _TIMED_PACE: Final = 15
@@ -145,7 +143,7 @@ class Draft(TraceBuilder):
         """Return True with the given probability."""
         return self.chance.random() < probability
 
-    def pick(self, *choices: _T) -> _T:
+    def pick[T](self, *choices: T) -> T:
         """Return one of the arguments."""
         return self.chance.choice(choices)
 

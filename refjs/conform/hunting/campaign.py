@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from itertools import chain, islice, repeat
 from pathlib import Path
-from typing import Annotated, Final, TypeAlias, final
+from typing import Annotated, Final, final
 
 import msgspec
 
@@ -18,7 +18,7 @@ from refjs.search.budget import Budget
 from refjs.support.input_files import read_input_file
 from refjs.support.terminal import Progress
 
-Source: TypeAlias = Callable[[int], Trace]
+Source = Callable[[int], Trace]
 """A function that returns the trace with a given number."""
 
 _BATCH: Final = 2000

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
-from typing import Final, TypeVar
+from typing import Final
 
 from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.comparisons import Target
@@ -14,8 +14,6 @@ from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
 from refjs.search.budget import Budget
 
-_Key = TypeVar("_Key")
-
 _SPEEDS: Final = (FAST, SLOWER, SLOWEST, SLOWEST)
 """A difference from refjs is reported only if it appears in four runs of the trace.
 
@@ -23,21 +21,21 @@ A nondeterministic result usually changes in at least one of four runs.
 """
 
 
-def check(
+def check[Key](
     target: Target,
-    traces: Mapping[_Key, Trace],
-    report: Callable[[_Key, TraceDeviation | None], None] = lambda _key, _deviation: None,
+    traces: Mapping[Key, Trace],
+    report: Callable[[Key, TraceDeviation | None], None] = lambda _key, _deviation: None,
     budget: Budget | None = None,
-) -> dict[_Key, TraceDeviation]:
+) -> dict[Key, TraceDeviation]:
     """Play each trace up to four times, and return a deviation for each trace that differs from refjs every time.
 
     A returned deviation is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
     trace's result as soon as the result is known. No trace starts after ``budget`` is spent. Raises ``TargetError`` if
     the server is unreachable.
     """
-    deviations: dict[_Key, TraceDeviation] = {}
+    deviations: dict[Key, TraceDeviation] = {}
 
-    def task(key: _Key) -> Task[None]:
+    def task(key: Key) -> Task[None]:
         deviation = yield from confirm_difference(traces[key], _SPEEDS)
         if deviation is not None:
             deviations[key] = deviation

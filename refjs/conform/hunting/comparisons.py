@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import Link, SocketLink, TargetError
 from refjs.conform.connections.paired_link import PairedLink, generate_name_prefix
@@ -87,7 +87,7 @@ _OVERTAKEN: Final = 6
 _TRIES: Final = 3
 """The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 
-Evaluate: TypeAlias = Callable[[Recording], TraceDeviation | None]
+type Evaluate = Callable[[Recording], TraceDeviation | None]
 
 
 class Target(NamedTuple):

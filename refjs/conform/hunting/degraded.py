@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from itertools import count
 from random import Random
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -33,11 +33,11 @@ from refjs.search.confirmation import Counts, Side
 from refjs.search.loop import Loop, Task
 from refjs.search.workers import ThreadPool
 
-Round: TypeAlias = Sequence[Sequence[Action]]
-Play: TypeAlias = Callable[[Layout, Round], list[list[Json]]]
+Round = Sequence[Sequence[Action]]
+Play = Callable[[Layout, Round], list[list[Json]]]
 """Plays traces on a new cluster, and returns their outcomes."""
-_Work: TypeAlias = tuple[Play, Layout, Round]
-_Played: TypeAlias = list[list[Json]] | TargetError
+_Work = tuple[Play, Layout, Round]
+_Played = list[list[Json]] | TargetError
 
 _NEW_TRACES: Final = 40
 _FAILED_MAX: Final = 3

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -28,7 +28,7 @@ _HURRIED_TRIES: Final = 3
 """A race, such as a deadlock of the server's API, can keep the fatal request from being served in one try."""
 
 
-_Play: TypeAlias = Callable[[Target, Sequence[Trace]], object]
+_Play = Callable[[Target, Sequence[Trace]], object]
 
 
 class Culprit(NamedTuple):

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import SocketLink, TargetError
 from refjs.conform.connections.paired_link import ON_CONTROL, PairedLink, generate_name_prefix
@@ -53,9 +53,9 @@ _CREATES: Final = re.compile(
     r"\$JS\.API\.(?:STREAM\.(?:CREATE|RESTORE)|CONSUMER(?:\.DURABLE)?\.CREATE)\.(%\w+)\.?(\w*)"
 )
 
-Compare: TypeAlias = Callable[[Trace, Observations, Recording], TraceDeviation | None]
+Compare = Callable[[Trace, Observations, Recording], TraceDeviation | None]
 """A function that compares the expected replies to a trace with a recording."""
-_Work: TypeAlias = Callable[[Operator], None]
+_Work = Callable[[Operator], None]
 
 
 class ClusterCrashError(TargetError):

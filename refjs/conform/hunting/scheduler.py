@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
-from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
+from typing import Final, NamedTuple, Protocol, final
 
 from refjs.conform.hunting.symptoms import Signature, difference_signature, features_of_steps, has_symptom
 from refjs.conform.traces.control import has_candidate_behaviour
@@ -40,10 +40,9 @@ class Batch(NamedTuple):
     """Whether the task receives the candidate's and then the control's difference from refjs, for each trace."""
 
 
-Contrast: TypeAlias = Callable[[TraceDeviation | None, TraceDeviation | None], TraceDeviation | None]
+Contrast = Callable[[TraceDeviation | None, TraceDeviation | None], TraceDeviation | None]
 """A function that compares a play on the candidate with one on the control."""
-_Result = TypeVar("_Result")
-Task: TypeAlias = Generator[Batch, Sequence[TraceDeviation | None], _Result]
+type Task[_Result] = Generator[Batch, Sequence[TraceDeviation | None], _Result]
 
 
 class Comparison(Protocol):
@@ -155,7 +154,7 @@ class Scheduler:
         """Start a task that follows up on a result."""
         self._loop.add_task(self._play_on_each_server(task))
 
-    def _play_on_each_server(self, task: Task[None]) -> Generator[list[_Play], Sequence[_Outcome], None]:
+    def _play_on_each_server(self, task: Task[None]) -> Generator[list[_Play], Sequence[_Outcome]]:
         sides = len(self._sides)
         with suppress(StopIteration):
             batch = next(task)
@@ -165,7 +164,7 @@ class Scheduler:
                 skipped = {at // sides for at, each in enumerate(outcomes) if each.is_skipped}
                 found = [None if at // sides in skipped else each.deviation for at, each in enumerate(outcomes)]
                 if self.contrast is not None and not batch.is_separate:
-                    found = list(map(self.contrast, found[::2], found[1::2]))
+                    found = list(map(self.contrast, found[::2], found[1::2], strict=False))
                 batch = task.send(found)
 
     def has_room(self, case: _Play | None = None) -> bool:

@@ -11,7 +11,7 @@ from contextlib import ExitStack, suppress
 from functools import cache, partial
 from itertools import islice, takewhile
 from multiprocessing.connection import Connection
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation
@@ -151,7 +151,7 @@ class Done(NamedTuple):
     """The CPU time that the search process has used. The servers under test are not included."""
 
 
-Message: TypeAlias = Caught | Deviation | Fatal | Stopped | Untried | Done | InternalError
+Message = Caught | Deviation | Fatal | Stopped | Untried | Done | InternalError
 
 
 def search(task: Search, out: Connection) -> None:

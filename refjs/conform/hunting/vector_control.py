@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, replace
-from typing import TypeAlias, final
+from typing import final
 
 from msgspec import structs
 
@@ -18,7 +18,7 @@ from refjs.conform.traces.builder import Case
 from refjs.core.lazy_dataclass import dataclass
 from refjs.search.confirmation import Counts, Side
 
-RunVectors: TypeAlias = Callable[[Sequence[Entry]], Report]
+RunVectors = Callable[[Sequence[Entry]], Report]
 
 
 @final

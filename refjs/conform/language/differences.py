@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from refjs.conform.language import imitation
 from refjs.conform.language.imitation import Imitation
@@ -23,7 +23,7 @@ from refjs.conform.language.message import FACETS, Received, extract_message_par
 from refjs.conform.language.vector import Message
 from refjs.support.frames import decode_utf8_lossless
 
-Object: TypeAlias = Mapping[str, Json]
+Object = Mapping[str, Json]
 
 _WORDS: Final = {"$type": "any {}", "$regex": "text matching {}", "$size": "of length {}", "$base64": "base64 of {}"}
 _OBJECTS: Final = ("$exact", "$object")

@@ -137,7 +137,7 @@ def parse_api_response(text: Json) -> dict[str, Json] | None:
     """Parse ``text`` if it is a JetStream API response or a publish ack. Return None for any other text."""
     try:
         value = json.loads(text) if isinstance(text, str) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if is_api_response(value) and isinstance(value, dict) else None
 

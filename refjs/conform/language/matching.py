@@ -15,12 +15,12 @@ import binascii
 import json
 import re
 from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
-Json: TypeAlias = object
+Json = object
 """A JSON value, represented as None, a bool, an int, a float, a str, a list or a dict with string keys."""
 
-Scope: TypeAlias = dict[str, Json]
+Scope = dict[str, Json]
 """Maps the name of each ``{{name}}`` variable to its value."""
 
 _VARIABLE: Final = re.compile(r"\{\{([A-Za-z][A-Za-z0-9_]*)\}\}")
@@ -290,7 +290,7 @@ def _is_decimal(token: str) -> bool:
 def _match_base64(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     try:
         decoded = base64.b64decode(str(actual), validate=True).decode("utf-8", "surrogateescape")
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return Difference(location, "base64", format_for_report(actual))
     return find_mismatch(argument, decoded, scope, location)
 
@@ -302,7 +302,7 @@ def _match_one_of(argument: Json, actual: object, scope: Scope, location: str) -
     return Difference(location, f"one of {format_for_report(argument)}", format_for_report(actual))
 
 
-Operator: TypeAlias = Callable[[Json, object, Scope, str], "Difference | None"]
+type Operator = Callable[[Json, object, Scope, str], "Difference | None"]
 
 OPERATORS: Final[Mapping[str, Operator]] = {
     "$any": _match_anything,

@@ -78,7 +78,7 @@ def _read_headers(received: Received, pattern: Json) -> Json:
 def _payload_as_json_or_text(received: Received) -> Json:
     try:
         value = json.loads(received.message.payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return decode_utf8_lossless(received.message.payload)
     return decode_utf8_lossless(received.message.payload) if is_nested_too_deeply(value) else value
 

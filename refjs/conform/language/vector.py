@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import field
 from enum import StrEnum, unique
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias, final
+from typing import Any, Final, NamedTuple, final
 
 import jsonschema
 from jsonschema.exceptions import ValidationError, best_match
@@ -38,7 +38,7 @@ _INTEGERS: Final = jsonschema.Draft202012Validator.TYPE_CHECKER.redefine("intege
 _VALIDATOR: Final = jsonschema.validators.extend(jsonschema.Draft202012Validator, type_checker=_INTEGERS)(SCHEMA)  # type: ignore[no-untyped-call]
 
 
-_Object: TypeAlias = dict[str, Any]
+type _Object = dict[str, Any]
 """A JSON object that has passed schema validation, so its values are typed as ``Any`` and are not checked again."""
 
 
@@ -276,7 +276,7 @@ class Reload:
     config: Mapping[str, Json]
 
 
-Operation: TypeAlias = Restart | Stop | Start | Reload
+Operation = Restart | Stop | Start | Reload
 """The steps that require control over the server process."""
 
 
@@ -292,7 +292,7 @@ class Need(StrEnum):
     CLUSTER = "a cluster"
 
 
-Single: TypeAlias = (
+Single = (
     Open
     | Connect
     | Close
@@ -309,7 +309,7 @@ Single: TypeAlias = (
     | Wait
     | Operation
 )
-Step: TypeAlias = Single | Repeat
+Step = Single | Repeat
 
 STEPS: Final[Mapping[str, Callable[..., Step]]] = {
     "open": Open,

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import SocketLink, TargetError
 from refjs.conform.language.matching import Json
@@ -21,7 +21,7 @@ from refjs.core.types.units import SECOND
 from refjs.core.wire import client
 from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived, ProtocolError
 
-_Object: TypeAlias = Mapping[str, Json]
+type _Object = Mapping[str, Json]
 
 _SYSTEM: Final = {"user": "system", "pass": PASSWORD}
 _SETTINGS: Final[_Object] = {

@@ -14,7 +14,7 @@ from base64 import b64encode
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import pairwise
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.conform.language.differences import required_fields
 from refjs.conform.language.matching import Json
@@ -42,7 +42,7 @@ from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MILLISECOND
 from refjs.support.frames import decode_utf8_lossless, encode_utf8_lossless
 
-Object: TypeAlias = dict[str, Json]
+Object = dict[str, Json]
 
 UNKNOWN_RULE: Final = "GEN-000"
 """The placeholder rule ID for a trace that has no associated rule."""

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform import corpus, families
 from refjs.conform.corpus import Entry
@@ -24,7 +24,7 @@ from refjs.search.signals import leave_process_group
 from refjs.search.workers import STOP_REQUESTED, ProcessPool
 from refjs.support.terminal import Progress
 
-_ConvertedChunk: TypeAlias = list[dict[str, Json] | None]
+type _ConvertedChunk = list[dict[str, Json] | None]
 
 _CHUNK: Final = 50
 _NICE: Final = 10

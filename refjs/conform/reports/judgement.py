@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -23,7 +23,7 @@ from refjs.conform.scorecard import Scorecard, scorecard_of
 from refjs.support.exit_codes import Exit
 from refjs.support.internal_error import InternalError, catch_and_record_errors
 
-Confirm: TypeAlias = Callable[[Sequence[Deviation], Results], Sequence[Deviation]]
+Confirm = Callable[[Sequence[Deviation], Results], Sequence[Deviation]]
 """A function that runs the reproductions of findings, and returns the findings with ``reproduced`` set."""
 
 

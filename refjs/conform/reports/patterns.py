@@ -10,7 +10,7 @@ import base64
 import json
 import re
 from collections.abc import Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.conform.connections.inprocess import EPOCH
 from refjs.conform.language.matching import Json
@@ -19,7 +19,7 @@ from refjs.conform.traces.player import Recording
 from refjs.core.wire.client import MsgReceived
 from refjs.support.frames import decode_utf8_lossless, parse_headers, parse_status
 
-Object: TypeAlias = dict[str, Json]
+Object = dict[str, Json]
 
 PREFIX: Final = "Q7ZV3KXW"
 """The fixed name prefix that refjs uses to compute expected responses.

@@ -5,13 +5,9 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
-def map_groups_concurrently(do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]) -> list[list[R]]:
+def map_groups_concurrently[T, R](do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]) -> list[list[R]]:
     """Call ``do`` on every item of every group and return the results, group by group.
 
     Each group is a pair of an iterable of items and the number of threads that process those items. Items are read

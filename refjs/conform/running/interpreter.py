@@ -741,7 +741,7 @@ def _to_string_list(value: object) -> list[str]:
 def _is_json(text: str) -> bool:
     try:
         return not is_nested_too_deeply(json.loads(text))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 

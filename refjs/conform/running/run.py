@@ -10,7 +10,7 @@ from dataclasses import field, replace
 from enum import StrEnum, unique
 from functools import partial
 from itertools import chain
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.conform.connections.link import Link, TargetError
 from refjs.conform.connections.login import AUTH_REQUIRED, omits_connect
@@ -51,7 +51,7 @@ _ALPHABET: Final = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789"
 _ISSUED: Final[deque[str]] = deque(maxlen=100_000)
 """The newest name prefixes of this process. Only a run that has not ended needs them."""
 
-LinkFactory: TypeAlias = Callable[[], Link]
+type LinkFactory = Callable[[], Link]
 
 
 @unique
@@ -231,7 +231,7 @@ class _Runner:
         salt = f"{self.salt} {vector.id}{time}"
         try:
             outcome = _run_vector_on_server(entry, reach, self.profile, salt, self.expected, self._timeouts)
-        except (TargetError, VectorError, OSError):
+        except TargetError, VectorError, OSError:
             raise
         except Exception as error:  # noqa: BLE001 (the other verdicts must survive any bug)
             self.errors.append(InternalError.of(f"running {vector.id}", error))

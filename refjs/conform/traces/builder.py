@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -13,7 +13,7 @@ from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 from refjs.core.types.units import SECOND
 
-Object: TypeAlias = dict[str, Json]
+Object = dict[str, Json]
 
 STREAM: Final = "%S"
 """The name of the stream that most traces use."""
@@ -40,7 +40,7 @@ class Case(NamedTuple):
     trace: Trace
 
 
-Family: TypeAlias = Callable[[], Iterator[Case]]
+type Family = Callable[[], Iterator[Case]]
 """A function that yields the same test cases in the same order on every call."""
 
 

@@ -373,8 +373,8 @@ def _mark_pause_time_approximate(value: dict[str, Json]) -> None:
     """Mark ``pause_remaining`` for comparison with a tolerance, because its value depends on the request time."""
     consumers = value.get("consumers")
     for each in [value, *(consumers if isinstance(consumers, list) else [])]:
-        if isinstance(each, dict) and isinstance(each.get("pause_remaining"), int):
-            each["pause_remaining"] = f"@{each['pause_remaining'] // MILLISECOND}"
+        if isinstance(each, dict) and isinstance(remaining := each.get("pause_remaining"), int):
+            each["pause_remaining"] = f"@{remaining // MILLISECOND}"
 
 
 def _mark_ack_time_approximate(value: dict[str, Json]) -> None:

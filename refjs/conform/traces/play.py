@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from heapq import heapify, heappop, heappush
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.conform.connections.link import Link, TargetError
 from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
@@ -27,11 +27,11 @@ _LEAD: Final = 20 * MILLISECOND
 _STAGGER: Final = 12 * MILLISECOND
 """The delay between the starts of consecutive traces, which keeps their first requests from coinciding."""
 
-Login: TypeAlias = Callable[[Setup, str], Mapping[str, str]]
+type Login = Callable[[Setup, str], Mapping[str, str]]
 """A function that returns the CONNECT fields for an account of a set-up."""
 
 
-Restarter: TypeAlias = Callable[[Restart], None]
+type Restarter = Callable[[Restart], None]
 """A function that restarts the server and returns when the server is up again.
 
 The planned downtime in ``Restart.takes`` applies only to servers that run in virtual time.

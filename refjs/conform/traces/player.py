@@ -354,7 +354,7 @@ class Player:
         """Return the JSON object in the first reply to a request, or an empty object."""
         try:
             body = json.loads(self.recording.lanes[lane][0].message.payload)
-        except (LookupError, ValueError, RecursionError):
+        except LookupError, ValueError, RecursionError:
             return {}
         return body if isinstance(body, dict) else {}
 
@@ -570,7 +570,7 @@ class Player:
         """Record the name that the server assigned to a consumer that was created without a name."""
         try:
             answer = json.loads(payload)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         match answer:
             case {"name": str(name), "config": dict(config)} if (

@@ -96,7 +96,7 @@ def _accept_unconnected_sources(ours: Observations, theirs: Observations) -> Obs
         return described
 
     paired = [lane for lane, heard in theirs.items() if len(ours.get(lane, ())) == len(heard) > 0]
-    return {**theirs, **{lane: list(map(accept, ours[lane], theirs[lane])) for lane in paired}}
+    return {**theirs, **{lane: list(map(accept, ours[lane], theirs[lane], strict=False)) for lane in paired}}
 
 
 def _omit_earlier_program(trace: Trace, lanes: Observations) -> Observations:

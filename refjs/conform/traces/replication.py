@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.trace import SERVERS, Disrupt, Operate, Request, Step, Trace, needs_cluster
 
-Fault: TypeAlias = tuple[str, str]
+Fault = tuple[str, str]
 """The fields ``fault`` and ``server`` of a ``Disrupt`` step."""
 
 TAKES_DOWN: Final = ("stop", "kill", "lame duck")

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Final, Literal, TypeAlias, final
+from typing import Annotated, Final, Literal, final
 
 import msgspec
 
@@ -48,7 +48,7 @@ SETTLED: Final = "settled"
 
 _BYTES_MAX: Final = 64 << 20
 """The largest number of payload bytes that one step may send."""
-_Repetitions: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=1 << 21)]
+_Repetitions = Annotated[int, msgspec.Meta(ge=1, le=1 << 21)]
 
 
 class TraceError(Exception):
@@ -229,10 +229,8 @@ class Disrupt(_Step, frozen=True, kw_only=True, tag="disrupt"):
     server: Literal["n2", "n3"]
 
 
-ClusterStep: TypeAlias = FormCluster | Operate | Disrupt
-Step: TypeAlias = (
-    Request | Subscribe | Unsubscribe | Ack | Confirm | Restart | Connect | Disconnect | Send | Upload | ClusterStep
-)
+ClusterStep = FormCluster | Operate | Disrupt
+Step = Request | Subscribe | Unsubscribe | Ack | Confirm | Restart | Connect | Disconnect | Send | Upload | ClusterStep
 _CLUSTER_PHRASES: Final = {
     "stop": "stop {}",
     "kill": "kill {}",

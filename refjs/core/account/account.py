@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.closed_counts import Tally
 from refjs.core.account.config import AccountConfig
@@ -19,7 +19,7 @@ from refjs.core.types.message import Client
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import ConnId, Subject
 
-Observer: TypeAlias = Callable[[Subscription, int], None]
+Observer = Callable[[Subscription, int], None]
 
 _ROUTES_MAX: Final = 8192
 _NO_DOTS: Final = bytes.maketrans(b".", b"_")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.account.permissions import CompiledPermissions
 from refjs.core.types.message import Client, Message
 from refjs.core.types.units import ConnId, Subject
 
-Receiver: TypeAlias = Callable[[Message], bool]
+type Receiver = Callable[[Message], bool]
 """The callback through which a built-in service receives a message.
 
 The callback returns whether the service counts as a receiver of the message (PRO-DLV-009).

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.config import NO_LIMIT, Permissions
 from refjs.core.lazy_dataclass import dataclass
@@ -74,4 +74,4 @@ class Hashed:
     granted: Admitted
 
 
-Verdict: TypeAlias = Admitted | LoginRefused | Undecided | Hashed
+Verdict = Admitted | LoginRefused | Undecided | Hashed

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.errors.table import INVALID_JSON, ApiError
 from refjs.core.types.json_syntax import Json, JsonSyntaxError, parse_json_values, parse_single_json_value
@@ -82,7 +82,7 @@ class Record:
         return [item for item in value if isinstance(item, Record)] if isinstance(value, list) else []
 
 
-Value: TypeAlias = bool | int | str | list[str] | list[int] | list["Record"] | dict[str, str] | Record | None
+type Value = bool | int | str | list[str] | list[int] | list["Record"] | dict[str, str] | Record | None
 
 
 class FieldError(ValueError):

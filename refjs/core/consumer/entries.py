@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_11, RuleSet
@@ -184,7 +184,7 @@ class Reconfigure:
         self.config = config
 
 
-ConsumerEntry: TypeAlias = (
+ConsumerEntry = (
     Deliver
     | ConfirmSent
     | Acknowledge
@@ -218,7 +218,7 @@ _CONFIRM_SENT: Final = 15
 _ACKNOWLEDGE_11: Final = 16
 _TERMINATE_11: Final = 17
 
-_Brief: TypeAlias = InProgress | ExhaustDeliveries | Requeue | Reset
+type _Brief = InProgress | ExhaustDeliveries | Requeue | Reset
 """The entry types that contain only a sequence and a timestamp."""
 
 _BRIEF: Final[dict[int, type[_Brief]]] = {

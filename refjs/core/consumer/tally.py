@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.types.config import ConsumerConfig
 
-_Kind: TypeAlias = tuple[bool, bool, int, int, int]
+type _Kind = tuple[bool, bool, int, int, int]
 
 
 def _kind_of(config: ConsumerConfig) -> _Kind:

@@ -7,7 +7,7 @@ server responds to the API request.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.engine.accounts import Accounts
@@ -30,7 +30,7 @@ _OPEN_MAX: Final = 1024
 When the limit is reached, the oldest request is discarded, so that unanswered requests cannot leak memory.
 """
 
-_Asked: TypeAlias = "tuple[str, str, str]"
+type _Asked = "tuple[str, str, str]"
 
 
 @final

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.subscription import Receiver, Subscription
 from refjs.core.engine.timers import Timer, Timers
@@ -23,7 +23,7 @@ from refjs.core.types.units import MILLISECOND, Nanos
 if TYPE_CHECKING:
     from refjs.core.engine.request_info import RequestInfo
 
-Hop: TypeAlias = "tuple[Subscription, Message, RequestInfo | None]"
+type Hop = "tuple[Subscription, Message, RequestInfo | None]"
 
 SHORT_CHAIN: Final = 4
 """The number of internal messages in a row, each caused by the previous one, that the budget does not limit."""

@@ -7,12 +7,12 @@ manages the Raft groups.
 from __future__ import annotations
 
 from dataclasses import field
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import Nanos
 
-ConsumerList: TypeAlias = dict[str, tuple[Nanos, bytes]]
+type ConsumerList = dict[str, tuple[Nanos, bytes]]
 """The creation time and the encoded configuration of each consumer of a stream, by name."""
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TYPE_CHECKING, final
 
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from refjs.core.replica.metadata_entries import AssignStream
     from refjs.core.types.records import GroupInfo, PeerInfo
 
-ReplyCallback: TypeAlias = Callable[[dict[str, bytes]], None]
+type ReplyCallback = Callable[[dict[str, bytes]], None]
 """A callback that receives the responses of the stream leaders, keyed by stream name.
 
 A stream is omitted from the responses if its leader did not respond in time.

@@ -6,7 +6,7 @@ The classes for frequent events and effects are designed to be cheap to instanti
 from __future__ import annotations
 
 from dataclasses import field
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.account.config import SecurityConfig
 from refjs.core.account.connection_kind import ConnectionKind, Cookies, TlsState
@@ -226,7 +226,7 @@ class LeafReceived:
     operations: list[LeafOperation]
 
 
-RareEvent: TypeAlias = (
+RareEvent = (
     ConnectionOpened
     | TlsEstablished
     | ConnectionClosed
@@ -244,7 +244,7 @@ RareEvent: TypeAlias = (
     | HubReached
     | LeafReceived
 )
-Event: TypeAlias = Received | DeadlineReached | DiskSynced | RareEvent
+Event = Received | DeadlineReached | DiskSynced | RareEvent
 
 
 @final
@@ -306,4 +306,4 @@ class Reload:
     ticket: int
 
 
-Effect: TypeAlias = Reload | Send | CloseConnection | SyncDisk | CheckPassword | LogLine
+type Effect = Reload | Send | CloseConnection | SyncDisk | CheckPassword | LogLine

@@ -10,7 +10,7 @@ Mirrors and sources get their copies through this gate too, so they never store 
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.engine.congestion import Congestion
@@ -24,7 +24,7 @@ NO_STREAM: Final = ""
 _NEXT_BYTES_MAX: Final = 4 << 20
 """The size of the changes that may accumulate during an fsync before their publishers are paused."""
 
-Post: TypeAlias = "tuple[Account, Message | list[Message], str]"
+type Post = "tuple[Account, Message | list[Message], str]"
 """A message from the server, or a run of messages to one subject, with its account and the name of its stream."""
 
 

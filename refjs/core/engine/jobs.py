@@ -8,18 +8,15 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from typing import TypeVar, final
+from typing import final
 
 from refjs.core.engine.timers import Timer, Timers
 from refjs.core.engine.turn import Turn
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-def walk_values(items: dict[K, V]) -> Iterator[V]:
+def walk_values[K, V](items: dict[K, V]) -> Iterator[V]:
     """Yield the current value of each key that ``items`` has at the start. ``items`` may change meanwhile."""
     for key in list(items):
         value = items.get(key)

@@ -72,27 +72,27 @@ class Logs(ABC):
         """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
         return False
 
-    def fetch_from_peers(self, assignment: AssignStream, replica: Replica, error: UnreadableMessage) -> None:  # noqa: B027 - only replicas have peers
+    def fetch_from_peers(self, assignment: AssignStream, replica: Replica, error: UnreadableMessage) -> None:
         """Ask the other replicas, if there are any, for a message that the disk keeps failing to read."""
 
     @abstractmethod
     def close_group(self, assignment: AssignStream) -> None:
         """Close a stream's log after a read error, as a crash would. Raise ``DiskError`` if a write fails."""
 
-    def forget_read_errors(self, group: str) -> None:  # noqa: B027 - only replicas keep track of them
+    def forget_read_errors(self, group: str) -> None:
         """Record that the reads of a stream succeed again."""
 
     def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
         """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
         return False
 
-    def defer_opening(self, assignment: AssignStream) -> None:  # noqa: B027 - only Raft groups have founders
+    def defer_opening(self, assignment: AssignStream) -> None:
         """Record that this server will open a stream only after JetStream is enabled for the stream's account."""
 
-    def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
+    def mark_unassigned(self, assignment: AssignStream) -> None:
         """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""
 
-    def clear_unassigned(self, known: set[str]) -> None:  # noqa: B027 - only standalone servers need the mark
+    def clear_unassigned(self, known: set[str]) -> None:
         """Delete the logs of streams whose restore was interrupted by a shutdown.
 
         A log is deleted if ``mark_unassigned`` marked it and its group is not in ``known``.
@@ -110,7 +110,7 @@ class Logs(ABC):
         """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
         return False
 
-    def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a standalone server misses no deletion
+    def drop_deleted(self, known: set[str]) -> None:
         """Delete the logs of streams that were deleted while this server was down.
 
         ``known`` contains the names of the Raft groups in the latest metadata snapshot.
@@ -151,7 +151,7 @@ class Logs(ABC):
     def take_lines(self) -> list[LogLine]:
         """Return and clear the queued lines for the server log."""
 
-    def flush(self, gate: FsyncGate | None = None) -> None:  # noqa: B027 - most logs write immediately
+    def flush(self, gate: FsyncGate | None = None) -> None:
         """Write the buffered log entries to disk, which must happen before clients receive responses.
 
         Tell ``gate`` about the changes that must also be fsynced first. Raise ``DiskError`` if the write fails.
@@ -161,14 +161,14 @@ class Logs(ABC):
         """Return whether the logs need an fsync before the next periodic fsync, and reset that flag."""
         return False
 
-    def synced(self) -> None:  # noqa: B027 - by default, no work waits for an fsync
+    def synced(self) -> None:
         """Handle the completion of the most recently requested fsync."""
 
     @abstractmethod
     def prepare_restart(self) -> None:
         """Write what spares the next start a replay. Raise ``DiskError`` if a write fails."""
 
-    def end(self) -> None:  # noqa: B027 - Raft groups halt themselves
+    def end(self) -> None:
         """Stop accepting entries because the disk has failed."""
 
 

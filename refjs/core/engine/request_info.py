@@ -140,7 +140,7 @@ def original_reply(request: Message) -> Subject:
 def _parse_json_object(value: bytes) -> dict[str, object]:
     try:
         parsed: object = json.loads(value.decode("utf-8", "replace"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     return parsed if isinstance(parsed, dict) else {}
 

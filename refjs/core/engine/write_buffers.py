@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.engine.connection import Connection
 from refjs.core.engine.timers import Timer, Timers
@@ -15,7 +15,7 @@ from refjs.core.types.units import MILLISECOND, ConnId, Nanos
 
 _POLL_INTERVAL: Final[Nanos] = 10 * MILLISECOND
 
-Written: TypeAlias = Callable[[Nanos | None], None]
+type Written = Callable[[Nanos | None], None]
 """A callback that receives the time at which the bytes had been written, or None if the connection closed first."""
 
 

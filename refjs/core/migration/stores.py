@@ -50,7 +50,7 @@ def _has_old_files(disk: Disk, prefixes: list[str]) -> bool:
     try:
         names = [name for prefix in prefixes for name in disk.list(prefix)]
         return any(is_old_metadata_log(name) or may_lack_salt(disk, name) for name in names)
-    except (NotAllowed, Unreadable):
+    except NotAllowed, Unreadable:
         return True
 
 
@@ -72,12 +72,12 @@ def _convert_files(disk: Disk, prefixes: list[str]) -> bool:
     for prefix in prefixes:
         try:
             names = disk.list(prefix)
-        except (NotAllowed, Unreadable):
+        except NotAllowed, Unreadable:
             names, is_complete = [], False
         for name in names:
             try:
                 convert_file(disk, name)
-            except (NotAllowed, Unreadable):
+            except NotAllowed, Unreadable:
                 is_complete = False
     return is_complete
 

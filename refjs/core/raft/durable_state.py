@@ -165,7 +165,7 @@ class Store(ABC):
         """
         return []
 
-    def forget_past(self) -> None:  # noqa: B027 - most stores keep no compacted entries
+    def forget_past(self) -> None:
         """Delete all stored entries that precede the snapshot."""
 
     def spare(self, base: int) -> int:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from dataclasses import field
 from enum import IntEnum, unique
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import ServerId
 
-Peers: TypeAlias = tuple[ServerId, ...]
+Peers = tuple[ServerId, ...]
 """A sorted tuple of servers in a group. Unless stated otherwise, the servers are the voting members."""
 
 
@@ -220,7 +220,7 @@ class TimeoutNow:
     term: int
 
 
-Message: TypeAlias = (
+Message = (
     AppendEntries
     | AppendAccepted
     | AppendRejected

@@ -6,7 +6,7 @@ of its stream (R12), and every replica makes retention decisions at the same log
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.consumer.entries import ConsumerEntry, read_consumer_entry, write_consumer_entry
 from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint
@@ -184,9 +184,9 @@ class ForConsumer:
         self.entry = entry
 
 
-LongRemoval: TypeAlias = Purge | DeleteConsumer | RemoveUnneeded | Adopt
+type LongRemoval = Purge | DeleteConsumer | RemoveUnneeded | Adopt
 
-RareEntry: TypeAlias = (
+RareEntry = (
     PublishBatch
     | BeginRemoval
     | CreateConsumer
@@ -202,8 +202,8 @@ RareEntry: TypeAlias = (
     | PassOver
 )
 """The infrequent kinds of log entry, as opposed to the kinds that occur once per message."""
-_OtherEntry: TypeAlias = Publish | ForConsumer | Copied | RareEntry
-GroupEntry: TypeAlias = _OtherEntry | Publishes
+_OtherEntry = Publish | ForConsumer | Copied | RareEntry
+GroupEntry = _OtherEntry | Publishes
 
 _STREAM: Final = 1
 _CREATE_CONSUMER: Final = 2

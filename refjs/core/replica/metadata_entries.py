@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer
 from refjs.core.types.rule_set import REQUIRED_RULES, RuleSet
@@ -287,8 +287,8 @@ class RaiseRules:
         self.account = self.name = self.group = ""
 
 
-StreamMetaEntry: TypeAlias = AssignStream | ReassignStream | FinalizeStream | RemoveStream
-MetaEntry: TypeAlias = AssignStream | ReassignStream | FinalizeStream | RemoveStream | RaiseRules
+type StreamMetaEntry = AssignStream | ReassignStream | FinalizeStream | RemoveStream
+MetaEntry = AssignStream | ReassignStream | FinalizeStream | RemoveStream | RaiseRules
 
 _ASSIGN: Final = 1
 _REMOVE: Final = 2

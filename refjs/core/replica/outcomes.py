@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.stream.copied import Unexpected
@@ -59,7 +59,7 @@ class PublishOutcomes:
         self.outcomes = outcomes
 
 
-GroupOutcome: TypeAlias = Outcome | PublishOutcomes | BatchStored | Applied | ConsumerMade | ConsumerGone | Unexpected
+GroupOutcome = Outcome | PublishOutcomes | BatchStored | Applied | ConsumerMade | ConsumerGone | Unexpected
 
 
 def list_rollup_purges(outcome: Skipped | BatchStored) -> list[Purge]:

@@ -8,7 +8,6 @@ consumer is interested, an interest stream does not store the message at all (``
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
 
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.stream.incremental import walk_messages
@@ -18,7 +17,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Seq, Subject
 
-Interested: TypeAlias = "Callable[[Subject], tuple[Consumer, ...]]"
+type Interested = "Callable[[Subject], tuple[Consumer, ...]]"
 """A function that returns the consumers whose filters match a subject."""
 
 

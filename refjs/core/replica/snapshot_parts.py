@@ -13,7 +13,7 @@ Both sides read and write the messages on disk, so their memory does not grow wi
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.core.replica.erasure import mark_for_erasure
 from refjs.core.replica.replica import Replica, checkpoint_with_index
@@ -33,7 +33,7 @@ _PAGES_MAX: Final = 256
 _MESSAGES_MAX: Final = 4096
 """The number of messages that one part adds or removes, which keeps each event loop turn short."""
 
-FindBody: TypeAlias = Callable[[Seq], bytes | None]
+type FindBody = Callable[[Seq], bytes | None]
 """Returns the body of a message from another source, or None if that source does not have it."""
 
 
@@ -96,7 +96,7 @@ class SnapshotSource:
             body: bytes | None
             try:
                 body = self._body_store.read(row.location) if row.size else b""
-            except (LostBodyError, Unreadable):
+            except LostBodyError, Unreadable:
                 body = find_body(seq)
             messages.u64(seq)
             messages.i64(row.ts)

@@ -91,10 +91,10 @@ class BodyStore(ABC):
         """Store the blob at ``offset`` again, and return the new location. May raise ``LostBodyError``."""
         return self.store_body(self.read(offset), 0, label)
 
-    def mark_record_unindexed(self, offset: int) -> None:  # noqa: B027 - only files need a secure delete
+    def mark_record_unindexed(self, offset: int) -> None:
         """Record that the record at ``offset`` holds message data that the index does not refer to."""
 
-    def mark_all_unused_as_stray(self) -> None:  # noqa: B027 - only files need a secure delete
+    def mark_all_unused_as_stray(self) -> None:
         """Record that any unused record may hold message data, because a damaged copy no longer names its original."""
 
     def max_secure_delete_rewrite_size(self) -> int:

@@ -17,7 +17,7 @@ import zlib
 from bisect import bisect_right
 from contextlib import suppress
 from struct import Struct
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.storage.cipher import Cipher, WrongKey
 from refjs.core.storage.codec import CorruptData, Reader, Writer
@@ -49,9 +49,9 @@ _POINTER_SIZE: Final = OVERHEAD + _POINTER.size
 _NOT_A_RECORD: Final = 0
 """The tag of bytes that are kept verbatim, such as a checkpoint. The tag of a record is its number plus one."""
 
-_Names: TypeAlias = list[str]
-_Numbers: TypeAlias = list[int]
-_Patches: TypeAlias = list[tuple[int, bytes]]
+_Names = list[str]
+type _Numbers = list[int]
+type _Patches = list[tuple[int, bytes]]
 
 
 @final
@@ -247,7 +247,7 @@ class CompressedDisk:
             stored = stored or self._correct_block(name, position, length, start + 1)
             try:
                 data = self._decompress_block(name, start, stored)
-            except (CorruptData, WrongKey, zlib.error):
+            except CorruptData, WrongKey, zlib.error:
                 data = b""
             if len(data) != size:
                 data = _LOST * size

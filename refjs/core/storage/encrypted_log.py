@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.storage.cipher import Cipher, Keyring, WrongKey
 from refjs.core.storage.disk import Disk, Unreadable
 from refjs.core.storage.write_ahead_log import Wal
 
-Moved: TypeAlias = Callable[[str, str, bytes], bytes | None]
+type Moved = Callable[[str, str, bytes], bytes | None]
 """A function that re-encrypts, with a new key, the data that a log's checkpoint refers to.
 
 The re-encryption function returns the updated checkpoint, or None on failure.

@@ -150,7 +150,7 @@ class HeadroomDisk:
         if self._reserve < 0:
             try:
                 self._reserve = len(self.inner.read(RESERVE))
-            except (NotAllowed, Unreadable):  # The file holds no data, so it can be written again.
+            except NotAllowed, Unreadable:  # The file holds no data, so it can be written again.
                 self._reserve = 0
                 self.inner.remove(RESERVE)
         return self._reserve

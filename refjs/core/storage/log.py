@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Final, Generic, Protocol, TypeVar, final
+from typing import Final, Protocol, final
 
 from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.codec import CorruptData
@@ -20,12 +20,11 @@ from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, finish
 
-E = TypeVar("E")
 TIMED_CHECKPOINT_MAX: Final = 1 << 20
 """A larger checkpoint would delay clients, so only the size of the log or a shutdown causes the next one."""
 
 
-class Codec(Protocol[E]):
+class Codec[E](Protocol):
     """A canonical encoding of log entries, in which equal entries have equal bytes."""
 
     def encode(self, entry: E) -> bytes:
@@ -50,7 +49,7 @@ class LogPause:
         yield from ()
 
 
-class Log(ABC, Generic[E]):
+class Log[E](ABC):
     """An append-only log of entries. Each entry has an index, starting at 1."""
 
     fault: str = ""
@@ -140,7 +139,7 @@ class Log(ABC, Generic[E]):
         """Replace all entries with ``snapshot``, which is the state after applying all committed entries."""
 
 
-class LocalLog(Log[E]):
+class LocalLog[E](Log[E]):
     """The in-memory log of a standalone server, which commits every proposed entry immediately."""
 
     def __init__(self) -> None:
@@ -163,7 +162,7 @@ class LocalLog(Log[E]):
 
 
 @final
-class ClosedLog(Log[E]):
+class ClosedLog[E](Log[E]):
     """A placeholder for a group's log that could not be opened. The placeholder is empty and rejects all proposals."""
 
     def __init__(self, fault: str, *, hidden: bool, read_error: str = "") -> None:
@@ -182,7 +181,7 @@ class ClosedLog(Log[E]):
 
 
 @final
-class DurableLog(Log[E]):
+class DurableLog[E](Log[E]):
     """The persistent log of a standalone server, which commits each proposed entry and appends it to a file.
 
     The caller decides when to fsync the log file. A damaged log rejects proposals, because it has lost entries that may

@@ -25,7 +25,7 @@ from contextlib import suppress
 from dataclasses import field
 from itertools import accumulate
 from struct import Struct
-from typing import Final, TypeAlias, final
+from typing import Final, final
 from zlib import crc32
 
 from refjs.core.lazy_dataclass import dataclass
@@ -70,7 +70,7 @@ HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _SIZE: Final = Struct("<Q")
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
 
-OldCheckpointReader: TypeAlias = Callable[["Segments", int, bytes], bytes | None]
+type OldCheckpointReader = Callable[["Segments", int, bytes], bytes | None]
 
 
 @final
@@ -616,7 +616,7 @@ class Segments:
                 self.disk.job = self._plan_compression(number, apart)
             if self.disk.job is not None:
                 self.disk.compress_step()
-        except (CorruptData, Unreadable, DiskFull, FileTooLarge):
+        except CorruptData, Unreadable, DiskFull, FileTooLarge:
             self.disk.abort_compression()
 
     def compress_whole_segment(self, number: int, apart: bytes) -> None:
@@ -626,7 +626,7 @@ class Segments:
             self.disk.job = self._plan_compression(number, apart)
             while self.disk.job is not None:
                 self.disk.compress_step()
-        except (CorruptData, Unreadable, DiskFull, FileTooLarge):
+        except CorruptData, Unreadable, DiskFull, FileTooLarge:
             self.disk.abort_compression()
         self.disk.job = paused
 

@@ -8,7 +8,7 @@ the new value and the previous value from that stream.
 from __future__ import annotations
 
 import json
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
@@ -25,7 +25,7 @@ _ORIGIN: Final = b"Nats-Stream-Source"
 _INCREMENT: Final = b"Nats-Incr"
 _SUBJECT_AT: Final = 4
 
-_Sums: TypeAlias = dict[str, dict[str, str]]
+type _Sums = dict[str, dict[str, str]]
 
 
 def build_increment(
@@ -89,7 +89,7 @@ def _parse_counter_sources_header(block: bytes) -> _Sums:
     text = headers.get(block, HEADER)
     try:
         found: object = json.loads(text) if text else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = {}
     if not isinstance(found, dict):
         return {}

@@ -11,12 +11,12 @@ daylight saving time ends.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.types.time_text import civil_from_days
 from refjs.core.types.units import SECOND, Nanos
 
-Offset: TypeAlias = Callable[[Nanos], int]
+type Offset = Callable[[Nanos], int]
 """A function that returns a time zone's offset from UTC, in seconds, at a given time."""
 
 _DAY: Final = 86_400

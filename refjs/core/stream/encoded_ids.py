@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections import deque
 from itertools import islice
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.storage.codec import Writer, encode_varint, zigzag_encode
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq
 
-KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
+type KnownIds = dict[bytes, tuple[Nanos, Seq]]
 """The timestamp and sequence of the message that was stored with each ID."""
 
 

@@ -7,7 +7,7 @@ every replica and at any time, because the result depends only on the stream's s
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at, zigzag_encode
@@ -206,8 +206,8 @@ class Configure:
         self.rules = rules
 
 
-Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
-StreamEntry: TypeAlias = Publish | Expire | Removal | Configure | Fire
+Removal = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
+type StreamEntry = Publish | Expire | Removal | Configure | Fire
 
 _PUBLISH: Final = 1
 _EXPIRE: Final = 2
@@ -456,5 +456,5 @@ class Removed:
         self.markers = markers or []
 
 
-PublishOutcome: TypeAlias = Stored | Skipped | Duplicate | Refused
-Outcome: TypeAlias = PublishOutcome | Removed
+PublishOutcome = Stored | Skipped | Duplicate | Refused
+Outcome = PublishOutcome | Removed

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.publish_headers import parse_publish_conditions
@@ -12,8 +12,6 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.subject.grammar import has_wildcards
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Seq, Subject
-
-T = TypeVar("T")
 
 _EXPECTS_ON_SUBJECT: Final = b"Nats-Expected-Last-Subject-Sequence"
 
@@ -45,7 +43,7 @@ class ExpectedSubjects:
         message = last_matching_message(self._store, pattern)
         return 0 if message is None else message.seq
 
-    def search_and_check(self, messages: list[Publish], check: Callable[[], T]) -> Steps[T]:
+    def search_and_check[T](self, messages: list[Publish], check: Callable[[], T]) -> Steps[T]:
         """Search in steps for the wildcards that ``messages`` expect, and then return the result of ``check``."""
         searched: dict[Subject, Seq] = {}
         for message in messages:

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Seq
-
-T = TypeVar("T")
 
 _SUBJECT_COST: Final = 4
 """The cost of freeing the memory of one subject, expressed as a number of freed messages."""
@@ -40,7 +38,7 @@ class Removals:
 
 
 @final
-class Discarded(Generic[T]):
+class Discarded[T]:
     """Purged messages whose memory has not been freed yet.
 
     The memory of purged messages is freed in steps, because freeing a million messages at once would block the server

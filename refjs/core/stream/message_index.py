@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from itertools import islice
 from struct import Struct
 from sys import byteorder
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.core.storage.body_store import (
     REDUNDANT,
@@ -64,7 +64,7 @@ _LOCATION_END: Final = 6
 _OLDER_AT: Final = 28
 _NEWER_AT: Final = 36
 
-RowValues: TypeAlias = tuple[int, int, int, Nanos, int, Seq, Seq]
+type RowValues = tuple[int, int, int, Nanos, int, Seq, Seq]
 
 
 @final
@@ -416,7 +416,7 @@ class MessageIndex:
                 self._check_twin(page)
                 if page.changes:  # Only a loaded page is written again.
                     self._load_rows(number, page)
-            except (LostBodyError, DamagedPage):
+            except LostBodyError, DamagedPage:
                 lost.append(LostPage(number, page.presence_bitmap() or UNKNOWN, page.lowest, page.highest))
                 self.count -= self._pages.pop(number).count
         return lost
@@ -424,7 +424,7 @@ class MessageIndex:
     def _check_twin(self, page: _Page) -> None:
         try:
             self._read_page_copy(page, page.twin)
-        except (LostBodyError, Unreadable):
+        except LostBodyError, Unreadable:
             page.changes += _FEW_CHANGES
 
     def insert_rebuilt_page(self, messages: list[StoredMessage], chains: list[int]) -> None:

@@ -8,7 +8,7 @@ A ``MessageStore`` without a ``BodyStore`` keeps all of its messages in memory.
 from __future__ import annotations
 
 from itertools import accumulate, islice, pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.storage.codec import CorruptData, Reader, Writer
@@ -157,7 +157,7 @@ def read_index(store: MessageStore, reader: Reader, *, derives: bool = False) ->
         rebuild_lost_pages(store, lost, derives=derives)
 
 
-_Chains: TypeAlias = tuple[list[Subject], list[list[int]]]
+type _Chains = tuple[list[Subject], list[list[int]]]
 """The saved subjects, and four columns: their numeric IDs, message counts, oldest sequences and newest sequences."""
 
 

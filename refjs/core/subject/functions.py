@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.subject.parts import (
     Cut,
@@ -96,7 +96,7 @@ class WildcardPositions:
         return self._of_index[index - 1] if index > 0 else 0
 
 
-Reader: TypeAlias = Callable[[list[bytes], WildcardPositions], "Part | Fault"]
+type Reader = Callable[[list[bytes], WildcardPositions], "Part | Fault"]
 """A callable that converts a mapping function's arguments to a ``Part`` or returns an error."""
 
 

@@ -9,14 +9,12 @@ index. The last token of a subject is stored in its parent node's ``leaves``, so
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from refjs.core.subject.grammar import ANY_REST, ANY_TOKEN, DOT
 from refjs.core.types.internal_sizes import DEFAULT_SIZES
 from refjs.core.types.steps import split_into_chunks
 from refjs.core.types.units import Subject
-
-V = TypeVar("V")
 
 _NODE_COST: Final = 4
 """The cost of visiting a node, relative to that of listing a subject."""
@@ -38,7 +36,7 @@ class _Node:
 
 
 @final
-class SubjectTree(Generic[V]):
+class SubjectTree[V]:
     """A map from literal subjects to values. Iteration follows the trie and visits children in insertion order."""
 
     __slots__ = ("_root", "odd", "values")

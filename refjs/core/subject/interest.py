@@ -13,19 +13,17 @@ cache.
 
 from __future__ import annotations
 
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from refjs.core.subject.grammar import ANY_REST, ANY_TOKEN, DOT, has_no_empty_tokens, has_wildcards
 from refjs.core.types.units import Subject
-
-T = TypeVar("T")
 
 # The capacity of one cache generation. Each cached subject and each matching item counts as one.
 _CACHED_MAX: Final = 1 << 14
 
 
 @final
-class _Node(Generic[T]):
+class _Node[T]:
     """A trie node for one token prefix. ``items`` holds the items of the pattern that ends at this node."""
 
     __slots__ = ("any_rest", "any_token", "items", "literals", "pattern")
@@ -96,7 +94,7 @@ class _Node(Generic[T]):
 
 
 @final
-class Interest(Generic[T]):
+class Interest[T]:
     """A set of (pattern, item) pairs that can be queried for the items whose pattern matches a subject.
 
     Patterns must be valid according to ``grammar.is_valid_pattern``, and items must be hashable. The order of results
@@ -266,7 +264,7 @@ class Interest(Generic[T]):
             self._old.pop(pattern, None)
 
 
-def _collect_descendant_patterns(level: list[_Node[T]]) -> list[Subject]:
+def _collect_descendant_patterns[T](level: list[_Node[T]]) -> list[Subject]:
     """Return the patterns that extend at least one token beyond a node in ``level``."""
     found: list[Subject] = []
     while level:

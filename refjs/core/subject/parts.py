@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.types.rng import Rng
 
@@ -119,7 +119,7 @@ class Split(Part):
         return b".".join([piece for piece in pieces if piece])
 
 
-Cutter: TypeAlias = Callable[[bytes, int], bytes]
+type Cutter = Callable[[bytes, int], bytes]
 """A function that cuts a token at a position strictly inside the token."""
 
 

@@ -10,7 +10,7 @@ See docs/internals/contributing.md.
 from __future__ import annotations
 
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 
 class Capability(Enum):
@@ -48,7 +48,7 @@ class Capability(Enum):
     """The log entries of rule set 11, and the metadata entry that records a rule set."""
 
 
-Capabilities: TypeAlias = frozenset[Capability]
+type Capabilities = frozenset[Capability]
 
 ALL_CAPABILITIES: Final[Capabilities] = frozenset(Capability)
 """The capabilities of this version of refjs."""

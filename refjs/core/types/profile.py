@@ -7,12 +7,12 @@ compare version numbers.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.digits import parse_u64
 
-Version: TypeAlias = tuple[int, int, int]
+type Version = tuple[int, int, int]
 
 
 @final

@@ -10,11 +10,11 @@ only if a newer rule can concern it. See docs/internals/contributing.md.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.core.types.capability import Capabilities, Capability
 
-RuleSet: TypeAlias = int
+type RuleSet = int
 
 ORIGINAL_RULES: Final = 5
 """The rule set of the entries that 0.3.0 can read."""

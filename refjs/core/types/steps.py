@@ -10,14 +10,11 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from refjs.core.types.internal_sizes import Sizes
 
-T = TypeVar("T")
-K = TypeVar("K", int, bytes)
-
-Steps: TypeAlias = Generator[int, None, T]
+type Steps[T] = Generator[int, None, T]
 
 WHOLE_TURN: Final = 1 << 30
 """The work of a step after which nothing else fits into the turn."""
@@ -25,7 +22,7 @@ _SAMPLED_MAX: Final = 64
 """The maximum distance between the items of each sorted run that serve as bounds when the runs are merged."""
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Run all of ``steps`` at once, and return the result."""
     try:
         while True:
@@ -35,14 +32,14 @@ def finish(steps: Steps[T]) -> T:
         return result
 
 
-def split_into_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
+def split_into_chunks[T](items: Iterable[T], size: int) -> Iterator[list[T]]:
     """Yield ``items`` in lists of ``size``."""
     rest = iter(items)
     while chunk := list(islice(rest, size)):
         yield chunk
 
 
-def sort_in_steps(items: list[K], sizes: Sizes, wanted: int = 1 << 62) -> Steps[list[K]]:
+def sort_in_steps[K: (int, bytes)](items: list[K], sizes: Sizes, wanted: int = 1 << 62) -> Steps[list[K]]:
     """Return the distinct ``items`` in ascending order. The result may end anywhere after the first ``wanted``."""
     length = sizes.sorted_at_once
     distance = min(max(length // 8, 2), _SAMPLED_MAX)

@@ -6,15 +6,15 @@ type checker catches mix-ups between them (docs/decisions/0004).
 
 from __future__ import annotations
 
-from typing import Final, NewType, TypeAlias
+from typing import Final, NewType
 
-Nanos: TypeAlias = int
+Nanos = int
 """A point in time (since the Unix epoch, UTC) or a duration, in nanoseconds."""
 
-Seq: TypeAlias = int
+Seq = int
 """A stream or consumer sequence number. Sequences start at 1, and 0 means no sequence."""
 
-Subject: TypeAlias = bytes
+Subject = bytes
 """A subject in its wire format: opaque bytes, with tokens separated by dots (PRO-SUB-004)."""
 
 ConnId = NewType("ConnId", int)

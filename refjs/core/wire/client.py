@@ -6,7 +6,7 @@ raises ``ProtocolError`` if the server sends bytes that violate the protocol.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.units import Subject
@@ -86,7 +86,7 @@ class ErrReceived:
         self.text = text
 
 
-ServerEvent: TypeAlias = MsgReceived | InfoReceived | PingReceived | PongReceived | OkReceived | ErrReceived
+type ServerEvent = MsgReceived | InfoReceived | PingReceived | PongReceived | OkReceived | ErrReceived
 
 
 @final

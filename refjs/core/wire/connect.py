@@ -8,11 +8,11 @@ a value of the wrong type for a known key is an error. Bytes that are not valid 
 from __future__ import annotations
 
 import json
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.wire.record import Record, reject_non_finite
 
-_Json: TypeAlias = "dict[str, object]"
+type _Json = "dict[str, object]"
 
 _INT64: Final = 1 << 63
 
@@ -111,7 +111,7 @@ def _parse_object_lowercase_keys(text: bytes) -> _Json | None:
     """Parse a JSON object and lowercase its keys. Return None if ``text`` is not a JSON object."""
     try:
         value: object = _DECODER.decode(text.decode("utf-8", "replace"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if value is None:
         return {}

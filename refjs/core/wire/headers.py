@@ -16,13 +16,13 @@ header value [observed 2.15.1]. Looking up headers by substring search has four 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 CRLF: Final = b"\r\n"
 VERSION_LINE: Final = b"NATS/1.0\r\n"
 _VERSION: Final = b"NATS/1.0"
 
-Pairs: TypeAlias = Iterable[tuple[bytes, bytes]]
+Pairs = Iterable[tuple[bytes, bytes]]
 
 
 def get(block: bytes, name: bytes) -> bytes | None:

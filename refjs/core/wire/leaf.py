@@ -11,7 +11,7 @@ body of up to ``max_payload`` bytes.
 from __future__ import annotations
 
 import re
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.types.units import Subject
 from refjs.core.wire.operations import Connect, Ignored, Ping, Pong, Violation
@@ -93,7 +93,7 @@ class ErrorGiven:
         self.text = text
 
 
-LeafOperation: TypeAlias = (
+type LeafOperation = (
     Connect | InfoGiven | InterestBegan | InterestEnded | LeafMessage | ErrorGiven | Ping | Pong | Ignored | Violation
 )
 

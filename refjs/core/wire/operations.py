@@ -6,7 +6,7 @@ fast to instantiate (docs/decisions/0005).
 
 from __future__ import annotations
 
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.types.message import Message
 from refjs.core.types.units import Subject
@@ -22,7 +22,7 @@ class Connect:
         self.options = options
 
 
-Publish: TypeAlias = Message
+Publish = Message
 """A ``PUB`` or ``HPUB`` operation, which is represented directly by the published message."""
 
 
@@ -86,4 +86,4 @@ class Violation:
         """Whether the invalid operation appears to be a CONNECT, judging by its first letter (PRO-CON-004)."""
 
 
-Operation: TypeAlias = Connect | Message | Subscribe | Unsubscribe | Ping | Pong | Ignored | Violation
+Operation = Connect | Message | Subscribe | Unsubscribe | Ping | Pong | Ignored | Violation

@@ -77,7 +77,7 @@ def parse_json_object(text: bytes) -> Record | None:
         value: object = json.loads(
             text.decode("utf-8", "replace"), parse_constant=reject_non_finite, object_pairs_hook=_lowercase_keys
         )
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return Record(value) if isinstance(value, dict) else None
 

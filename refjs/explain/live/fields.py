@@ -32,7 +32,7 @@ class Fields:
         """Parse JSON text. Anything but an object is an empty object."""
         try:
             return cls(json.loads(data))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return cls()
 
     def __bool__(self) -> bool:

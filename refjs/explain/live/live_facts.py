@@ -290,7 +290,7 @@ class LiveFacts(Facts):
             try:
                 error = self.reader.request(Read.STREAM, name, api=api)["error"].get_integer("err_code")
                 self._probes[api, name] = OriginProbe.STREAM_MISSING if error in _NOT_FOUND else OriginProbe.UNKNOWN
-            except (NoResponseError, NoRespondersError):
+            except NoResponseError, NoRespondersError:
                 self._probes[api, ""] = OriginProbe.DOMAIN_UNREACHABLE
             except RequestError as error:
                 self._probes[api, ""] = OriginProbe.UNKNOWN

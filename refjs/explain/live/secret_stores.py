@@ -89,7 +89,7 @@ def _run_program(*words: str) -> str:
     shown = backtick(" ".join(words))
     try:
         ran = subprocess.run(words, capture_output=True, timeout=_PROGRAM_SECONDS, check=False)  # noqa: S603 - no shell
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise TargetError(f"{shown} cannot be run. Install {words[0]}, and put it on PATH.") from None
     except subprocess.TimeoutExpired:
         raise TargetError(f"{shown} did not finish within {_PROGRAM_SECONDS} s.") from None

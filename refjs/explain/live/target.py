@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from refjs.conform.connections.access import (
@@ -29,7 +29,7 @@ from refjs.explain.live.reader import API, Reader, Settings, is_single_literal_t
 from refjs.explain.live.transport import ClientLink, Route
 from refjs.support.durations import parse_duration_with_days
 
-_Values: TypeAlias = dict[str, str]
+type _Values = dict[str, str]
 """Connection settings, by their names in a context."""
 
 _LOGIN: Final = ("user", "password", "token", "creds", "nkey", "user_jwt", "user_seed")

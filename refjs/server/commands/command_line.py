@@ -6,7 +6,7 @@ configuration parser is imported only if the requested action needs a configurat
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias, final
+from typing import TYPE_CHECKING, NamedTuple, final
 
 from refjs.server.commands.flags import BadFlag, Values, read_flags
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from refjs.conf.options import ServerOptions
     from refjs.conf.values import Value
 
-    Prepare: TypeAlias = Callable[[Values], dict[str, Value] | None]
+    type Prepare = Callable[[Values], dict[str, Value] | None]
 
 
 @final
@@ -69,7 +69,7 @@ class Refuse(NamedTuple):
     code: int = 1
 
 
-Verdict: TypeAlias = Run | ShowUsage | ShowTlsHelp | ShowVersion | SendSignal | Approve | Refuse
+Verdict = Run | ShowUsage | ShowTlsHelp | ShowVersion | SendSignal | Approve | Refuse
 
 
 def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) -> Verdict:

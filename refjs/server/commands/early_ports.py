@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import gc
 import os
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TYPE_CHECKING, final
 
 from refjs.conf.ports import ANY_HOST, DEFAULT_PORT, DEFAULT_ROUTE_PORT, RANDOM_PORT
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from refjs.server.commands.flags import Values
     from refjs.server.listen import Sockets
 
-HostPort: TypeAlias = tuple[str, int]
+type HostPort = tuple[str, int]
 
 
 @final

@@ -48,7 +48,7 @@ def _resolve_pid(process: str) -> int:
     if process and not process.isdigit():
         try:
             text = read_input_file(process, 1 << 20).decode()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             text = process
     if not text:
         return _find_only_server_pid()

@@ -155,7 +155,7 @@ def _can_select_curve(name: str) -> bool:
     """Return whether this Python can restrict TLS to the curve. Python 3.11.2, for example, cannot select X25519."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ecdh_curve(_CURVES[name])
-    except (KeyError, ssl.SSLError):
+    except KeyError, ssl.SSLError:
         return False
     return True
 

@@ -11,12 +11,10 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
-from typing import Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.types.log_line import Level
-
-_T = TypeVar("_T")
 
 
 @runtime_checkable
@@ -33,7 +31,7 @@ class Transport(Protocol):
     def get_write_buffer_size(self) -> int:
         """Return the number of bytes in the write buffer."""
 
-    def get_extra_info(self, name: str, default: _T) -> _T:
+    def get_extra_info[T](self, name: str, default: T) -> T:
         """Return information about the connection, such as the peer address."""
 
     def pause_reading(self) -> None:
@@ -105,7 +103,7 @@ class Layer(asyncio.Protocol):
         """Return the number of bytes in the write buffer."""
         return self.lower.get_write_buffer_size()
 
-    def get_extra_info(self, name: str, default: _T) -> _T:
+    def get_extra_info[T](self, name: str, default: T) -> T:
         """Return information about the connection, such as the peer address."""
         return self.lower.get_extra_info(name, default)
 

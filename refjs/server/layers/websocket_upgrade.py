@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from email.utils import formatdate
 from http import HTTPStatus
-from typing import Final, TypeAlias, final
+from typing import Final, final
 from urllib.parse import urlsplit
 
 import h11
@@ -52,7 +52,7 @@ class Rejected:
     reason: str
 
 
-Verdict: TypeAlias = Upgraded | Rejected
+Verdict = Upgraded | Rejected
 
 
 def accept_or_reject_upgrade(request: h11.Request, config: WebSocketConfig) -> Verdict:
@@ -138,7 +138,7 @@ def _check_upgrade_headers(headers: _Headers) -> str:
 def _is_valid_websocket_key(key: str) -> bool:
     try:
         return len(base64.b64decode(key, validate=True)) == _KEY_SIZE
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return False
 
 

@@ -7,12 +7,11 @@ import os
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from refjs.core.types.quoting import go_quote
 from refjs.server.layers.tls import failure_text
 
-_T = TypeVar("_T")
 _NAME_MISMATCH: Final = (62, 64)
 """OpenSSL's verification codes for a certificate that lacks the expected host name or IP address."""
 
@@ -36,7 +35,7 @@ def _is_ip_address(host: str) -> bool:
     return True
 
 
-async def try_each_tls_name(names: list[str], connect: Callable[[str], Awaitable[_T]]) -> _T:
+async def try_each_tls_name[T](names: list[str], connect: Callable[[str], Awaitable[T]]) -> T:
     """Call ``connect`` with each TLS server name in turn, until the server's certificate matches one."""
     for name in names[:-1]:
         try:

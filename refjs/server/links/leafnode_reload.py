@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conf.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.core.account.config import GLOBAL
@@ -18,7 +18,7 @@ from refjs.support.redaction import REDACTED
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
 
-RemoteKey: TypeAlias = "tuple[tuple[str, ...], str, str]"
+type RemoteKey = "tuple[tuple[str, ...], str, str]"
 """The identity of a leaf node remote, which consists of its URLs, its local account and its credentials file."""
 
 

@@ -160,7 +160,7 @@ def _redacted_connect_line(options: bytes) -> bytes:
     tokens: set[object] = set()
     try:
         json.loads(_decode_utf8(options), object_pairs_hook=partial(_collect_tokens, tokens))
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return b"CONNECT " + _REDACTED
     return b"CONNECT " + _FIELD.sub(partial(_redact_field_if_secret, tokens), options)
 

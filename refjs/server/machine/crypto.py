@@ -38,7 +38,7 @@ class LibraryCrypto:
 
         try:
             VerifyKey(key).verify(message, signature)
-        except (CryptoError, ValueError, TypeError):
+        except CryptoError, ValueError, TypeError:
             return False
         return True
 

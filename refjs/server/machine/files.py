@@ -14,7 +14,7 @@ import os
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from refjs.core.storage.disk import DiskError, NotAllowed, Unreadable
 from refjs.core.storage.store_format import MARKERS
@@ -65,10 +65,8 @@ _NO_HARD_LINKS: Final = (
 )
 """The errors from file systems without hard links, such as FAT, SMB shares and some container volumes."""
 
-K = TypeVar("K")
 
-
-def _unfinished_syncs(syncs: dict[K, PendingSync]) -> dict[K, PendingSync]:
+def _unfinished_syncs[K](syncs: dict[K, PendingSync]) -> dict[K, PendingSync]:
     return {what: sync for what, sync in syncs.items() if not sync.is_finished}
 
 

@@ -90,6 +90,6 @@ def resident() -> int:
         return 0
     try:
         return int(_STATM.read_bytes().split()[1]) * resource.getpagesize()
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         most = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return most if sys.platform == "darwin" else most * _KILOBYTE

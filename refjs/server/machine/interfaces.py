@@ -36,7 +36,7 @@ def own_addresses() -> list[str]:
     """Return the IPv4 and IPv6 addresses of all interfaces, or an empty list if they are unavailable."""
     try:
         library = ctypes.CDLL(None)
-    except (OSError, TypeError):  # Windows
+    except OSError, TypeError:  # Windows
         return []
     first = ctypes.c_void_p()
     if not hasattr(library, "getifaddrs") or library.getifaddrs(ctypes.byref(first)):

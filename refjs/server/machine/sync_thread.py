@@ -12,12 +12,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:
     from refjs.server.machine.syncs import PendingSync
 
-OnSynced: TypeAlias = Callable[[Exception | None], None]
+type OnSynced = Callable[[Exception | None], None]
 """A callback that runs on the event loop after an fsync, and receives the error or None."""
 
 

@@ -270,7 +270,7 @@ class StoreSyncs:
         """Fsync a file or directory that the store may use. Return False if it cannot be opened at present."""
         try:
             descriptor = _open_for_sync(path)
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             return True
         except OSError as error:
             if error.errno not in _OUT_OF_RESOURCES:
@@ -305,7 +305,7 @@ def list_same_device_parents(root: Path) -> list[Path]:
     try:
         device = root.stat().st_dev
         return [parent for parent in root.resolve().parents if parent.stat().st_dev == device]
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return []
 
 

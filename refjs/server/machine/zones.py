@@ -31,7 +31,7 @@ class KnownZones:
 
         try:
             info = ZoneInfo(zone)
-        except (ZoneInfoNotFoundError, ValueError, OSError):
+        except ZoneInfoNotFoundError, ValueError, OSError:
             return None
         ahead = (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=now // SECOND)).astimezone(info).utcoffset()
         return None if ahead is None else int(ahead.total_seconds())

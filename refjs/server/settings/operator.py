@@ -114,7 +114,7 @@ def _parse_resolver_preload(block: Block) -> tuple[tuple[str, str], ...]:
             continue
         try:
             decode_jwt(entry.content, _import_signature_verifier())
-        except (ClaimsError, ValueError):
+        except ClaimsError, ValueError:
             block.add_error(entry, "invalid account JWT")
         found.append((key, entry.content))
     return tuple(found)

@@ -87,7 +87,7 @@ def _split_host_port(text: str) -> tuple[str, int] | None:
 def _is_ipv6(text: str) -> bool:
     try:
         socket.inet_pton(socket.AF_INET6, text)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

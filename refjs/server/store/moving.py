@@ -131,7 +131,7 @@ def _are_files_listed(files: dict[str, list[int]], listing: Path) -> bool:
     """Return whether all ``files`` were moved. An earlier version of refjs may have used the old store since."""
     try:
         listed = json.loads(listing.read_text())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return False
     return all(listed.get(name) == facts for name, facts in files.items())
 

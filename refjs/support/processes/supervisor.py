@@ -15,9 +15,9 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
-Process: TypeAlias = "subprocess.Popen[bytes]"
+type Process = "subprocess.Popen[bytes]"
 
 _POLL_SECONDS: Final = 0.01
 _CHILDREN_SECONDS: Final = 5.0
@@ -61,7 +61,7 @@ def signal_group(process: Process, number: int) -> bool:
     """Send a signal to a process and its children, and return whether any of them still exists."""
     try:
         os.killpg(process.pid, number)
-    except (ProcessLookupError, PermissionError):  # macOS refuses to signal a group of zombies.
+    except ProcessLookupError, PermissionError:  # macOS refuses to signal a group of zombies.
         return False
     return True
 

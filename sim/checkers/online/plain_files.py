@@ -115,7 +115,7 @@ def _decompress_block(name: str, start: int, block: bytes, ciphers: list[Cipher]
     reader = Reader(block)
     try:
         method = reader.u64s()[1]
-    except (CorruptData, IndexError):
+    except CorruptData, IndexError:
         return b""
     stored = reader.read_remaining()
     stored = _try_decrypt(stored, [f"{name}@{start}".encode()], ciphers) or stored

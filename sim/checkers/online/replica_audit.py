@@ -8,7 +8,7 @@ if they find a difference.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 from zlib import crc32
 
 from refjs.core.cluster.groups.group_bodies import GroupBodies, open_group_bodies, open_raft_log_file
@@ -37,7 +37,7 @@ from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
 from sim.world.disk import SimDisk
 from sim.world.world import NEVER
 
-Facts: TypeAlias = Mapping[str, object]
+Facts = Mapping[str, object]
 """The fields of a replica's state, by name. All values are immutable and comparable."""
 
 _CHECKED: Final = 4

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
@@ -20,7 +18,7 @@ from refjs.core.consumer.entries import (
 from refjs.core.types.rule_set import RULES_11
 from sim.checkers.reference.model import ModelConsumer, UnmodelledError
 
-Sent: TypeAlias = tuple[int, int, int, int] | str
+type Sent = tuple[int, int, int, int] | str
 """The numbers in a delivery's ack subject, or the reason why the delivery is not allowed."""
 
 

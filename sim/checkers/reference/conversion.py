@@ -22,15 +22,15 @@ if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
 
-def _copy_shared_fields(record: object, kind: type[DataclassInstance]) -> dict[str, Any]:
+def _copy_shared_fields(record: object, kind: type[DataclassInstance], **converted: object) -> dict[str, Any]:
     """Return the values of ``record`` for the fields of ``kind``. Both name their fields as the API does."""
     values = {each.name: getattr(record, each.name) for each in fields(kind) if hasattr(record, each.name)}
-    return {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
+    return {name: tuple(value) if isinstance(value, list) else value for name, value in (values | converted).items()}
 
 
 def _convert_source(source: core.StreamSource) -> Source:
     transforms = tuple(Transform(each.src, each.dest) for each in source.subject_transforms)
-    return Source(**_copy_shared_fields(source, Source) | {"subject_transforms": transforms})
+    return Source(**_copy_shared_fields(source, Source, subject_transforms=transforms))
 
 
 def convert_stream_config(config: core.StreamConfig) -> StreamConfig:
@@ -43,12 +43,12 @@ def convert_stream_config(config: core.StreamConfig) -> StreamConfig:
         "mirror": None if config.mirror is None else _convert_source(config.mirror),
         "sources": tuple(map(_convert_source, config.sources)),
     }
-    return StreamConfig(**_copy_shared_fields(config, StreamConfig) | nested)
+    return StreamConfig(**_copy_shared_fields(config, StreamConfig, **nested))
 
 
 def convert_consumer_config(config: core.ConsumerConfig) -> ConsumerConfig:
     """Return the settings of a consumer."""
-    return ConsumerConfig(**_copy_shared_fields(config, ConsumerConfig) | {"durable": bool(config.durable_name)})
+    return ConsumerConfig(**_copy_shared_fields(config, ConsumerConfig, durable=bool(config.durable_name)))
 
 
 def convert_message(seq: int, timestamp: int, source: Publish | StoredMessage | WireMessage) -> Message:

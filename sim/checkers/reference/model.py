@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.reference.config import ConsumerConfig, StreamConfig
 from refjs.reference.consumer import Consumer
 from refjs.reference.message import Message
 from refjs.reference.stream import Stream
 
-Compared: TypeAlias = tuple[str, object, object]
+Compared = tuple[str, object, object]
 """The name of a value, what the server has, and what the reference has."""
 
 STREAM_INFO: Final = "stream info"

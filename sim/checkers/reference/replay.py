@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TypeAlias, assert_never, final
+from typing import assert_never, final
 
 from refjs.core.consumer.entries import (
     Acknowledge,
@@ -59,8 +59,8 @@ from sim.checkers.reference.conversion import (
 )
 from sim.checkers.reference.model import ModelConsumer, ModelStream, UnmodelledError
 
-_Step: TypeAlias = PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer | RemoveUnneeded
-_Change: TypeAlias = (
+_Step = PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer | RemoveUnneeded
+type _Change = (
     Fire | Expire | MessageLost | PassOver | Adopt | Configure | CreateConsumer | DeleteConsumer | BeginRemoval | _Step
 )
 

@@ -5,7 +5,7 @@ The server's own decoders are not used, so that a request that they misread is a
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple, TypeVar, final
+from typing import Any, Final, NamedTuple, final
 
 import msgspec
 
@@ -23,8 +23,6 @@ _OPEN_MAX: Final = 2_000
 """Every server receives an API request, and most of them never respond to it."""
 _TIMES: Final = ("opt_start_time", "start_time", "up_to_time", "pause_until")
 _UNSIGNED: Final = ("seq", "keep", "first_seq", "opt_start_seq", "up_to_seq", "rate_limit_bps")
-
-T = TypeVar("T")
 
 
 class Request(NamedTuple):
@@ -89,7 +87,7 @@ def read_fields(body: bytes) -> dict[str, Any]:
         raise UnmodelledError("a request that is no JSON object") from error
 
 
-def convert_fields(fields: object, kind: type[T]) -> T:
+def convert_fields[T](fields: object, kind: type[T]) -> T:
     """Return the members of a request as a ``kind``, which must have all of them."""
     try:
         given = _convert_numbers("", fields)
@@ -116,4 +114,4 @@ def _convert_numbers(name: str, value: object) -> object:
 def _has_all_fields(converted: Any, given: object) -> bool:  # noqa: ANN401 - of any depth
     if isinstance(given, dict):
         return all(hasattr(converted, key) and _has_all_fields(getattr(converted, key), given[key]) for key in given)
-    return not isinstance(given, list) or all(map(_has_all_fields, converted, given))
+    return not isinstance(given, list) or all(map(_has_all_fields, converted, given, strict=True))

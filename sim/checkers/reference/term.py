@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.consumer.consumer import Applied, Delivery
 from refjs.core.engine.observer import Change
@@ -19,7 +19,7 @@ from sim.checkers.reference.model import Compared
 from sim.checkers.reference.replay import Replay
 from sim.world.disk import SimDisk
 
-Recorder: TypeAlias = Callable[[str, int, Iterable[Compared]], bool]
+Recorder = Callable[[str, int, Iterable[Compared]], bool]
 """Records the differences of a group at a log index, and returns whether there are any."""
 
 

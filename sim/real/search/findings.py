@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -39,8 +39,8 @@ class OnControl(NamedTuple):
     plan: Plan
 
 
-Job: TypeAlias = Plan | OnControl | Report
-Rounds: TypeAlias = Task[Job, Trial, None]
+Job = Plan | OnControl | Report
+Rounds = Task[Job, Trial, None]
 """Yields plans to play or reports whose scripts to run, and receives their trials in the same order."""
 
 

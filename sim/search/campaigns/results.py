@@ -12,7 +12,7 @@ from importlib import import_module
 from io import BufferedWriter
 from pathlib import Path
 from types import ModuleType, TracebackType
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 
@@ -33,7 +33,7 @@ LINES: Final = ".jsonl"
 _DIGEST_LENGTH: Final = 12
 _ROW_BEGINS: Final = b'{"scenario":'
 
-Key: TypeAlias = tuple[str, str, str, int]
+Key = tuple[str, str, str, int]
 """Identifies a run by its scenario, imitated release, plan digest and seed.
 
 An empty release name stands for the release that the scenario imitates by default.

@@ -52,7 +52,7 @@ def campaign(
     jobs: int | None = None,
     scheduler: str = "",
     plan: Plan | None = None,
-) -> Generator[Row, None, None]:
+) -> Generator[Row]:
     """Run every seed and yield the results in completion order. Closing the generator cancels the remaining runs.
 
     ``profile`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -32,7 +32,7 @@ from sim.scenarios.scenario import generate_plan
 from sim.world.choices import pick_one
 from sim.world.setup import Setup
 
-Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
+type Mutator = Callable[[Rng, Plan, Plan], Plan]
 """A function that derives a new plan from an existing plan, optionally combining it with a second plan."""
 FUZZ: Final = "fuzz"
 CONFIGURATIONS: Final = "configurations"

@@ -1,26 +1,28 @@
 """Measures which functions of the core a run enters.
 
-A profiler would double the time of a run. Each function therefore starts with the code of a probe, which puts the
-real code back at the first call. The compiled functions have no code object, so they cannot be measured.
+``sys.monitoring`` reports only the first call of each function, so a run is hardly slower. The compiled functions have
+no code object, so they cannot be measured.
 """
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Container, Iterator
 from contextlib import contextmanager
 from functools import cache
 from importlib import import_module
 from inspect import unwrap
 from pkgutil import walk_packages
 from types import CodeType, FunctionType
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple
 
 import refjs.core
 
 _CORE: Final = "refjs.core."
 _EMPTY_CODE_SIZE: Final = len((lambda: None).__code__.co_code)
-_PLACEHOLDER: Final = "the probe's callback"
+_TOOL: Final = 3
+"""An ID of ``sys.monitoring`` that debuggers, coverage tools and profilers do not use."""
 
 
 class Reach(NamedTuple):
@@ -57,53 +59,29 @@ def _has_body(function: FunctionType) -> bool:
     return len(function.__code__.co_code) > _EMPTY_CODE_SIZE
 
 
-@final
-class _Probe:
-    """The code that stands in for one function until its first call."""
-
-    def __init__(self, function: FunctionType) -> None:
-        self.function, self.original = function, function.__code__
-        self.code = _make_probe(len(self.original.co_freevars), self._restore_and_call)
-
-    def _restore_and_call(self, /, *args: object, **kwargs: object) -> object:
-        self.function.__code__ = self.original
-        return self.function(*args, **kwargs)
-
-
 @cache
-def _list_probes() -> dict[str, _Probe]:
-    return {name: _Probe(function) for name, function in list_core_functions().items()}
+def _name_code_objects() -> dict[CodeType, str]:
+    return {function.__code__: name for name, function in list_core_functions().items()}
 
 
 @contextmanager
 def record_entered_functions() -> Iterator[set[str]]:
     """Yield a set that afterwards has the name of each function of the core that the block has called."""
-    entered = set[str]()
-    for probe in _list_probes().values():
-        probe.original, probe.function.__code__ = probe.function.__code__, probe.code
+    names, entered = _name_code_objects(), set[str]()
+
+    def record_call(code: CodeType, _offset: int) -> object:
+        if code in names:
+            entered.add(names[code])
+        return sys.monitoring.DISABLE
+
+    sys.monitoring.use_tool_id(_TOOL, "refjs reach")
     try:
+        sys.monitoring.register_callback(_TOOL, sys.monitoring.events.PY_START, record_call)
+        sys.monitoring.set_events(_TOOL, sys.monitoring.events.PY_START)
+        sys.monitoring.restart_events()
         yield entered
     finally:
-        for name, probe in _list_probes().items():
-            if probe.function.__code__ is probe.code:
-                probe.function.__code__ = probe.original
-            else:
-                entered.add(name)
-
-
-def _make_probe(cells: int, callback: Callable[..., object]) -> CodeType:
-    template = _compile_probe(cells)
-    return template.replace(co_consts=tuple(callback if each == _PLACEHOLDER else each for each in template.co_consts))
-
-
-@cache
-def _compile_probe(cells: int) -> CodeType:
-    """Return code that calls a constant. It can replace only code with the same number of closure ``cells``."""
-    names = ", ".join(f"cell{number}" for number in range(cells))
-    source = f"lambda {names}: lambda *args, **kwargs: [{_PLACEHOLDER!r}][0](*args, **kwargs) if True else [{names}]"
-    (outer,) = [each for each in compile(source, __file__, "eval").co_consts if isinstance(each, CodeType)]
-    (probe,) = [each for each in outer.co_consts if isinstance(each, CodeType)]
-    return probe
+        sys.monitoring.free_tool_id(_TOOL)
 
 
 def measure_reach(features: Container[str]) -> dict[str, Reach]:

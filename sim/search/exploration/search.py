@@ -158,7 +158,7 @@ def explore(
     scheduler: str = "",
     playing: Callable[[Plan], Execution] = run_plan_with_coverage,
     shrinks: bool = True,
-) -> Generator[Execution, None, None]:
+) -> Generator[Execution]:
     """Yield each run as it finishes. If ``shrinks`` is true, also yield a shrunk version of each new failure.
 
     Closing the generator ends the exploration. ``jobs`` and ``scheduler`` select the workers.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from typing import TypeAlias
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -11,7 +10,7 @@ from hypothesis import strategies as st
 from refjs.core.types.json_syntax import Json, JsonSyntaxError, parse_json_values, parse_single_json_value
 from refjs.core.types.json_text import quote
 
-Plain: TypeAlias = dict[str, "Plain"] | list["Plain"] | str | int | float | bool | None
+type Plain = dict[str, "Plain"] | list["Plain"] | str | int | float | bool | None
 
 scalars = st.none() | st.booleans() | st.integers() | st.text(st.characters(codec="utf-8"))
 values = st.recursive(

@@ -181,8 +181,8 @@ def test_pinned_accounts_exclude_others_except_the_system_account() -> None:
 def test_client_without_a_jwt_uses_the_default_sentinel() -> None:
     """A client that presents no JWT logs in as the default sentinel."""
     world = World()
-    sentinel = someone(world, bearer_token=True)[0]
-    world.trust = TrustConfig(operators=world.trust.operators, default_sentinel=sentinel)
+    token = someone(world, bearer_token=True)[0]
+    world.trust = TrustConfig(operators=world.trust.operators, default_sentinel=token)
     assert enters(world.serve(), "", None)
 
 

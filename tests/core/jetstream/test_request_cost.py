@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from functools import partial, reduce
 from operator import and_
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -28,8 +28,8 @@ from tests.support.work import lines_run, runs_by_line
 
 pytestmark = pytest.mark.skipif(COMPILED, reason="compiled code cannot be traced")
 
-Ask: TypeAlias = Callable[[str, object], None]
-Steps: TypeAlias = dict[str, tuple[str, object]]
+Ask = Callable[[str, object], None]
+Steps = dict[str, tuple[str, object]]
 
 _MANY: Final = 40
 _LARGE: Final = 1 << 40

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import pytest
 from hypothesis import given
@@ -132,7 +132,7 @@ def consumer_entries(draw: st.DrawFn, now: int) -> ConsumerEntry:
     return draw(st.sampled_from(choices))
 
 
-Kind: TypeAlias = Callable[[int], st.SearchStrategy[GroupEntry | Send]]
+Kind = Callable[[int], st.SearchStrategy[GroupEntry | Send]]
 KINDS: Final[st.SearchStrategy[Kind]] = st.sampled_from([
     lambda now: st.builds(Send, names, st.integers(1, 3), st.just(now)),
     lambda now: st.builds(Send, names, st.integers(1, 3), st.just(now)),

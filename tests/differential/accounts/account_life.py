@@ -17,7 +17,7 @@ from functools import partial
 from itertools import count, product
 from pathlib import Path
 from random import Random
-from typing import Any, Final, NamedTuple, TypeAlias, final
+from typing import Any, Final, NamedTuple, final
 
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.identities import JETSTREAM, Key, account_key, credentials, user_key, user_token
@@ -26,8 +26,8 @@ from tests.support.session import Session
 from tests.support.token_cluster import FULL, Realm
 from tests.support.waiting import eventually, until
 
-Kind: TypeAlias = Callable[..., ServerProcess]
-Step: TypeAlias = tuple[Any, ...]
+Kind = Callable[..., ServerProcess]
+Step = tuple[Any, ...]
 """The name of a method of ``_Tenant``, and its arguments."""
 
 _PATIENCE: Final = 20.0

@@ -17,7 +17,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.core.account.config import SecurityConfig
 from refjs.core.account.external_services import ExternalServices
@@ -34,7 +34,7 @@ from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
 from tests.released_server import followed
 
-Line: TypeAlias = bytes | Callable[[str], bytes]
+Line = bytes | Callable[[str], bytes]
 """The data that a client sends. A function receives the nonce from the client's INFO."""
 
 _SHOWN: Final = ("auth_required", "max_payload", "connect_info", "remote_account", "acc_is_sys")
@@ -82,7 +82,7 @@ class Reload(NamedTuple):
     security: SecurityConfig
 
 
-Step: TypeAlias = Say | Ask | Come | Wait | Reload
+Step = Say | Ask | Come | Wait | Reload
 
 
 @final

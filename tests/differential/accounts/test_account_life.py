@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack, closing
-from typing import TypeAlias
 
 import pytest
 
@@ -18,7 +17,7 @@ from tests.support.token_cluster import FULL, Realm, TokenCluster
 from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.peer("2.15.4"), pytest.mark.long]
-Kind: TypeAlias = Callable[..., ServerProcess]
+Kind = Callable[..., ServerProcess]
 BOTH = pytest.mark.parametrize("kind", [ForkedServer, RealServer])
 
 

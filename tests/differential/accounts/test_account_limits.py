@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.support.requester import Json
 
 pytestmark = [pytest.mark.peer, pytest.mark.layouts(alternate=True)]
 
-Step: TypeAlias = tuple[str, bytes, bytes]
+Step = tuple[str, bytes, bytes]
 
 _TIME: Final = re.compile(r'"(?!0001)\d{4}-\d\d-\d\dT[0-9:.]+Z"')
 

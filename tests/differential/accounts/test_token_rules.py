@@ -150,7 +150,7 @@ def test_a_reload_replaces_the_operator_jwt(resolver: str) -> None:
         for account, signer in zip(accounts[1:], (first, second), strict=True):
             realm.preload[account.public] = account_token(account, signer)
         both = {"signing_keys": [first.public, second.public]}
-        sentinel = user_token(user_key(), accounts[2], bearer_token=True)
+        bearer = user_token(user_key(), accounts[2], bearer_token=True)
         steps = [
             (operator_token(realm.operator, **both), ""),
             (operator_token(realm.operator, signing_keys=[second.public]), ""),
@@ -161,7 +161,7 @@ def test_a_reload_replaces_the_operator_jwt(resolver: str) -> None:
             (operator_token(realm.operator, system_account=realm.system.public, **both), ""),
             (operator_token(realm.operator, signing_keys=[accounts[0].public]), ""),
             (f"[{operator_token(realm.operator)}, {operator_token(operator_key())}]", ""),
-            (operator_token(realm.operator, **both), f"default_sentinel: {sentinel}\n"),
+            (operator_token(realm.operator, **both), f"default_sentinel: {bearer}\n"),
             (operator_token(realm.operator, **both), f"resolver_pinned_accounts: [{accounts[2].public}]\n"),
         ]
         realm.operator_jwt = operator_token(realm.operator, signing_keys=[first.public])

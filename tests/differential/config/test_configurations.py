@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 from hypothesis import given, settings
@@ -26,8 +26,8 @@ from tests.support.requester import Json, Requester, error_of
 
 pytestmark = pytest.mark.peer
 
-Fields: TypeAlias = dict[str, Json]
-Outcome: TypeAlias = tuple[Json, Json, Json] | Json
+Fields = dict[str, Json]
+Outcome = tuple[Json, Json, Json] | Json
 SUFFIX: Final = "12345678"
 FEW: Final = settings(max_examples=60)
 

@@ -148,7 +148,7 @@ def test_zero_or_negative_server_limit_matches_nats_server(setting: str, tmp_pat
     try:
         with _serve_refjs(config, tmp_path) as server:
             ours = _probe_server(server.port, f"http://127.0.0.1:{server.server.monitor_port}")
-    except (ConfigError, StartError):
+    except ConfigError, StartError:
         pass
     try:
         with RealServer(config=config) as process:

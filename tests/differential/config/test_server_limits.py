@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -13,8 +13,8 @@ from tests.differential.following import FollowingServer
 
 pytestmark = pytest.mark.peer
 
-Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | bool | None"
-Ask: TypeAlias = tuple[str, "dict[str, Json] | bytes"]
+type Json = "dict[str, Json] | list[Json] | str | int | bool | None"
+type Ask = tuple[str, "dict[str, Json] | bytes"]
 SHOWN: Final = ("max_bytes", "duplicate_window", "max_ack_pending", "max_batch")
 
 

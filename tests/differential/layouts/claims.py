@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from refjs.core.account.claims.nkey import Role
 from refjs.core.account.config import (
@@ -24,7 +24,7 @@ from refjs.core.account.config import (
 from refjs.core.subject.grammar import is_subset
 from refjs.testing.identities import UNLIMITED, Key, account_token, operator_token, token
 
-Claims: TypeAlias = dict[str, Any]
+Claims = dict[str, Any]
 
 DEFAULT_ACCOUNT: Final = "APP"
 """Replaces the global account, which has no JetStream if other accounts exist."""

@@ -8,7 +8,7 @@ import re
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from refjs.conf.parser import parse_file
 from refjs.conf.values import Value
@@ -19,7 +19,7 @@ from tests.differential.layouts.catalogue import Auth, Layout
 from tests.differential.layouts.relay import HOST
 from tests.differential.layouts.service_client import CALLOUT, ISSUER
 
-Settings: TypeAlias = dict[str, Any]
+Settings = dict[str, Any]
 
 _CONNECT: Final = re.compile(rb"^CONNECT (\{.*\})(?=\r\n)", re.MULTILINE)
 _API_REQUEST: Final = re.compile(rb"^(H?PUB \$JS\.)(?=API\.(?!META\.))", re.MULTILINE)

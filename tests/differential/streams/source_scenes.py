@@ -6,12 +6,12 @@ import re
 import time
 from base64 import b64decode
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.wire import headers
 from tests.support.requester import Json, Requester
 
-Fields: TypeAlias = dict[str, Json]
+Fields = dict[str, Json]
 _TIMEOUT_SECONDS: Final = 12.0
 _POLL_SECONDS: Final = 0.02
 _IDENTITY: Final = re.compile(rb"(Nats-Stream-Source: [^\r]*) \w{8}\r")

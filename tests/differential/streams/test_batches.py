@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -17,7 +17,7 @@ from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
 
-Pair: TypeAlias = tuple[Requester, Requester]
+Pair = tuple[Requester, Requester]
 
 _LONG: Final = "x" * 65
 

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Mapping
 from itertools import product
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -17,7 +17,7 @@ from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
 
-Body: TypeAlias = Mapping[str, object]
+Body = Mapping[str, object]
 
 _STATUS: Final = re.compile(rb"NATS/1\.0 \d")
 _TIMESTAMP: Final = re.compile(rb"Nats-Time-Stamp: [^\r]*")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 from hypothesis import given, settings
@@ -23,7 +23,7 @@ from tests.support.served_in_thread import ServedInThread
 
 pytestmark = pytest.mark.peer
 
-Fields: TypeAlias = dict[str, Json]
+Fields = dict[str, Json]
 FEW: Final = settings(max_examples=150)
 STILL_REMOVING: Final = "error creating store for stream"
 

@@ -6,7 +6,7 @@ import json
 import re
 import time
 from base64 import b64decode
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -22,7 +22,7 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
 
-Headers: TypeAlias = dict[str, str]
+Headers = dict[str, str]
 
 STREAMS: Final[list[dict[str, Json]]] = [
     {"name": "S", "subjects": ["s.>", "t.>", "src.>"], "allow_msg_schedules": True, "allow_msg_ttl": True},

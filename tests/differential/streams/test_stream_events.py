@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import socket
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -18,7 +18,7 @@ from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
 
-Step: TypeAlias = tuple[str, Json, str]
+Step = tuple[str, Json, str]
 
 _OWN: Final = frozenset({"id", "timestamp", "start", "end", "rtt", "server", "server_id", "host", "time"})
 """Fields that differ between servers or runs. Only their presence is compared."""

@@ -9,7 +9,7 @@ import shlex
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import pytest
 
@@ -59,7 +59,7 @@ class Cluster:
         return len(group.get("replicas", [])) + ("leader" in group)
 
 
-Start: TypeAlias = Callable[..., Cluster]
+Start = Callable[..., Cluster]
 
 
 @pytest.fixture

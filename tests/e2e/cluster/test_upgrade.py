@@ -179,7 +179,7 @@ async def _consume(client: Client, received: set[int]) -> None:
             for message in await pulls.fetch(50, timeout=0.5):
                 received.add(message.metadata.sequence.stream)
                 await message.ack()
-        except (Error, JetStreamError, TimeoutError):
+        except Error, JetStreamError, TimeoutError:
             await asyncio.sleep(0.05)
 
 

@@ -132,7 +132,7 @@ async def stored(client: Client, subject: str, body: bytes) -> bytes:
     async def publish() -> bool:
         try:
             got.append((await client.request(subject, body, timeout=1)).data)
-        except (NoRespondersError, NatsTimeoutError):
+        except NoRespondersError, NatsTimeoutError:
             return False
         return True
 

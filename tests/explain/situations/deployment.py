@@ -214,7 +214,7 @@ async def retry(step: Callable[[], Awaitable[Any]]) -> Any:  # noqa: ANN401 - th
     while True:
         try:
             return await step()
-        except (nats.errors.Error, TimeoutError):
+        except nats.errors.Error, TimeoutError:
             if time.monotonic() > deadline:
                 raise
             await asyncio.sleep(0.5)

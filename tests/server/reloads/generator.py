@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from refjs.conf.options import ServerOptions
 from refjs.conf.values import ConfigError
@@ -19,9 +19,9 @@ from refjs.testing.cluster import free_ports
 from refjs.testing.identities import JETSTREAM, UNLIMITED, Key, account_token, credentials, operator_token, user_token
 from tests.support.certificates import Authority, Pair
 
-Choices: TypeAlias = dict[str, list[Any]]
+type Choices = dict[str, list[Any]]
 """The values of each setting, by its dotted path. None omits the setting. ``block.+name`` merges a map into a block."""
-Settings: TypeAlias = dict[str, Any]
+Settings = dict[str, Any]
 
 HOST: Final = "127.0.0.1"
 _PORTS: Final = ("client", "monitor", "websocket", "leaf", "route", "hub", "peer")

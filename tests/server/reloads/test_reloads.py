@@ -95,7 +95,7 @@ def _is_refused(path: str) -> bool:
         check_and_describe_changes(_EVERY_BLOCK, _change_setting(_EVERY_BLOCK, path.split(".")))
     except ConfigError:
         return True
-    except (AttributeError, IndexError, TypeError):  # The made-up value does not fit, so the generator must supply one.
+    except AttributeError, IndexError, TypeError:  # The made-up value does not fit, so the generator must supply one.
         return False
     return False
 

@@ -14,12 +14,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, TypeAlias, TypeVar, final
+from typing import Final, final
 
 from refjs.core.types.units import Nanos, Seq
 from sim.world.world import NEVER
-
-S = TypeVar("S", bound=Hashable)
 
 ABSENT: Final[Seq] = 0
 """The sequence number that represents a key or stream with no message."""
@@ -27,7 +25,7 @@ ABSENT: Final[Seq] = 0
 
 @final
 @dataclass(frozen=True, slots=True)
-class Operation(Generic[S]):
+class Operation[S: Hashable]:
     """An operation that takes effect within ``[invoked, completed]``.
 
     ``step`` takes a state and returns every successor state that is consistent with the operation's response. An
@@ -40,7 +38,7 @@ class Operation(Generic[S]):
     step: Callable[[S], Iterable[S]]
 
 
-def linearization(operations: Sequence[Operation[S]], state: S) -> list[str] | None:
+def linearization[S: Hashable](operations: Sequence[Operation[S]], state: S) -> list[str] | None:
     """Return the operation names in an order that explains all responses, or None if no such order exists."""
     everything = (1 << len(operations)) - 1
     needed = sum(1 << at for at, operation in enumerate(operations) if operation.completed < NEVER)
@@ -66,7 +64,7 @@ def linearization(operations: Sequence[Operation[S]], state: S) -> list[str] | N
     return path if search(0, state) else None
 
 
-Register: TypeAlias = tuple[Seq, str]
+type Register = tuple[Seq, str]
 """The state of a key in a key-value bucket: its latest revision and its value."""
 
 
@@ -87,7 +85,7 @@ def read(name: str, span: tuple[Nanos, Nanos], found: Register) -> Operation[Reg
     return Operation(name, *span, lambda state: [state] if state == found else [])
 
 
-Log: TypeAlias = tuple[tuple[Seq, str], ...]
+Log = tuple[tuple[Seq, str], ...]
 """The state of a stream: its messages as (sequence, value) pairs."""
 
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull
 from refjs.conform.families.hunted.steps import add_idle_restart_steps
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Send: TypeAlias = Callable[[TraceBuilder, Object], object]
+Send = Callable[[TraceBuilder, Object], object]
 """A function that adds a request to a trace. The object is the stream's current configuration."""
 
 _ID: Final = {"Nats-Msg-Id": "next"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -19,7 +19,7 @@ _DELETE: Final = {"KV-Operation": "DEL"}
 _PURGE: Final = {"KV-Operation": "PURGE", "Nats-Rollup": "sub"}
 _HISTORIES: Final = (1, 3, 64)
 
-Scene: TypeAlias = Callable[[TraceBuilder], None]
+Scene = Callable[[TraceBuilder], None]
 
 
 def _create_kv_bucket(trace: TraceBuilder, storage: str, history: int, **more: object) -> None:

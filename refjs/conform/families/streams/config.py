@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label_value
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.core.types.units import MILLISECOND, SECOND
 
-Values: TypeAlias = Mapping[str, Sequence[Json]]
+Values = Mapping[str, Sequence[Json]]
 
 _HOUR: Final = 3600 * SECOND
 _STORAGES: Final = ("memory", "file")

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_stream_for_title
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.core.types.units import SECOND
 
-Action: TypeAlias = Callable[[TraceBuilder], object]
+Action = Callable[[TraceBuilder], object]
 
 _ORIGIN: Final = "%S"
 _COPY: Final = "%C"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Change: TypeAlias = Callable[[TraceBuilder], object]
+Change = Callable[[TraceBuilder], object]
 
 _STEPS: Final = 7
 """The number of operations in each case."""

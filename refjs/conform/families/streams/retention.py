@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Leaving: TypeAlias = Callable[[TraceBuilder, Object], object]
+type Leaving = Callable[[TraceBuilder, Object], object]
 """A function that adds the steps that remove messages from a stream, given the stream's configuration."""
 
 _RETENTIONS: Final = ("limits", "interest", "workqueue")

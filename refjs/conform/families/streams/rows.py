@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Change: TypeAlias = Callable[[TraceBuilder, str], object]
+Change = Callable[[TraceBuilder, str], object]
 """A function that adds the steps that change the stream. The string argument is the stream's storage type."""
 
 _SUBJECTS: Final = "aabacabaaaabcaaabdaaacab"

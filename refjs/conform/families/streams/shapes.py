@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 
-Shape: TypeAlias = Callable[[TraceBuilder, str], None]
+Shape = Callable[[TraceBuilder, str], None]
 """A function that adds the steps to create and fill the stream ``%S``. The string argument is the storage type."""
 
 STORAGES: Final = ("memory", "file")

@@ -14,16 +14,16 @@ import base64
 import binascii
 import re
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.claims.claim_fields import ClaimsError, Fields, parse_json_object
 from refjs.core.account.claims.first_version import is_v1_jwt, upgrade_v1_claims
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_public_key
 
-Verify: TypeAlias = Callable[[bytes, bytes, bytes], bool]
+type Verify = Callable[[bytes, bytes, bytes], bool]
 """A function that takes a 32-byte public key, a message and a 64-byte signature, and verifies the signature."""
 
-Sign: TypeAlias = Callable[[bytes], bytes]
+type Sign = Callable[[bytes], bytes]
 """A function that returns the 64-byte signature of a message."""
 
 ALGORITHMS: Final = ("ed25519-nkey", "ed25519")

@@ -6,7 +6,7 @@ the affected routes between accounts are rebuilt.
 
 from __future__ import annotations
 
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.account.account import Account, StreamLink
 from refjs.core.account.config import AccountConfig, MappingConfig, ServiceExport, ServiceImport, StreamImport
@@ -28,9 +28,9 @@ from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.subject.interest import Interest
 from refjs.core.types.units import Subject
 
-_Stream: TypeAlias = tuple[Account, StreamImport]
+_Stream = tuple[Account, StreamImport]
 """An active stream import, paired with its exporting account."""
-_Service: TypeAlias = tuple[Account, ServiceExport, ServiceImport]
+_Service = tuple[Account, ServiceExport, ServiceImport]
 """An active service import, with its exporting account and the matching export."""
 
 

@@ -8,7 +8,7 @@ full resolver serves lookups for every account.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.claims.account_errors import find_account_errors
 from refjs.core.account.claims.claim_fields import ClaimsError
@@ -26,7 +26,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.units import Subject
 
-Handler: TypeAlias = Callable[[str, Subject, bytes], None]
+Handler = Callable[[str, Subject, bytes], None]
 
 _OK: Final = 200
 _FAILED: Final = 500

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.config import GLOBAL
 from refjs.core.account.subscription import Subscription
@@ -29,8 +29,8 @@ from refjs.core.types.json_members import Members, json_array
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import Nanos, Subject
 
-_Shown: TypeAlias = Connection | ClosedConnection
-Key: TypeAlias = Callable[[_Shown, PageSource], "int | str"]
+_Shown = Connection | ClosedConnection
+type Key = Callable[[_Shown, PageSource], "int | str"]
 
 
 @final

@@ -7,7 +7,7 @@ subscribers.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
@@ -20,7 +20,7 @@ from refjs.core.engine.timers import Timer
 from refjs.core.types.json_members import Members
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
-Event: TypeAlias = Callable[[Connection], Members]
+Event = Callable[[Connection], Members]
 
 _KIND: Final = "io.nats.server.advisory.v1."
 _FIRST_STATSZ: Final = tuple(n * MILLISECOND for n in (250, 1_250, 3_250, 7_250, 15_250))

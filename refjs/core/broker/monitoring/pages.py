@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from refjs.core.broker.monitoring import connz as connections
 from refjs.core.broker.monitoring import healthz as health
@@ -17,7 +17,7 @@ from refjs.core.broker.monitoring.varz import varz
 from refjs.core.types.json_members import indent_json
 from refjs.core.types.log_line import Level
 
-Write: TypeAlias = Callable[[PageSource, PageOptions], str]
+type Write = Callable[[PageSource, PageOptions], str]
 
 OK: Final = 200
 _BAD_REQUEST: Final = 400

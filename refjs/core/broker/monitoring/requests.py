@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from refjs.core.api_json.fields import Record
     from refjs.core.broker.monitoring.requested_pages import Pages
 
-Answer: TypeAlias = "Callable[[Record], str]"
+type Answer = "Callable[[Record], str]"
 
 _PING: Final = "PING"
 _OF_SERVERS: Final = (

@@ -44,8 +44,8 @@ class NoteReceiver(ABC):
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         """Handle a note, or ignore it if the topic belongs to another component. Raise ``CorruptData`` if invalid."""
 
-    def on_peer_online(self, peer: ServerId) -> None:  # noqa: B027 - optional
+    def on_peer_online(self, peer: ServerId) -> None:
         """Handle a server that has come online. Earlier notes to and from that server may have been lost."""
 
-    def on_peer_offline(self, peer: ServerId) -> None:  # noqa: B027 - optional
+    def on_peer_offline(self, peer: ServerId) -> None:
         """Handle a server that has gone offline."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.cluster.groups.logs import ClusterLogs
 from refjs.core.cluster.routes.events import SendPeer
@@ -23,8 +23,8 @@ A stream whose leader does not respond in time is omitted from the query's resul
 _FIRST_RETRY: Final[Nanos] = 20 * MILLISECOND
 """The delay before a query is repeated for streams that had no leader. The delay doubles with each attempt."""
 
-Responses: TypeAlias = list[tuple[str, bytes]]
-Known: TypeAlias = Callable[[str, str, Callable[[Responses], None]], None]
+Responses = list[tuple[str, bytes]]
+Known = Callable[[str, str, Callable[[Responses], None]], None]
 """A function that answers a query about an account, with one response for each stream that this server leads.
 
 It passes the responses to the callback in one or more parts, which may follow in later turns.

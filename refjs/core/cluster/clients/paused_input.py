@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.sharing_rules import local_service_subject
@@ -23,7 +23,7 @@ from refjs.core.types.units import ConnId, Nanos, Subject
 from refjs.core.wire.leaf import LeafMessage
 from refjs.core.wire.operations import Connect
 
-Input: TypeAlias = Received | LeafReceived | ConnectionClosed
+type Input = Received | LeafReceived | ConnectionClosed
 
 BYTES_MAX: Final = 32 << 20
 """The amount of delayed input at which all pauses end early."""

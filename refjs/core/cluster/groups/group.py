@@ -7,7 +7,7 @@ until the state machine takes them from the log.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from refjs.core.cluster.groups.catch_up import CatchUp
 from refjs.core.cluster.groups.group_bodies import GroupBodies
@@ -28,8 +28,6 @@ from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq, ServerId
-
-E = TypeVar("E")
 
 _LARGE: Final = 64 << 20
 """The size in bytes at which a Raft log is considered for compaction, regardless of its number of entries."""
@@ -375,7 +373,7 @@ class Group:
 
 
 @final
-class GroupLog(Log[E], Generic[E]):
+class GroupLog[E](Log[E]):
     """An adapter that presents a Raft group as a ``Log``, which hides replication from the state machine."""
 
     def __init__(self, group: Group, codec: Codec[E], locate: Callable[[Entry, E], None] | None = None) -> None:

@@ -194,7 +194,7 @@ class ClusterLogs(Logs):
             groups = {name.rpartition("/")[0] for name in names if "/log" in name}
         # Some stream's directory is inaccessible, so re-encrypt only the meta log now. Each stream's log is
         # re-encrypted when the stream is opened.
-        except (NotAllowed, Unreadable):
+        except NotAllowed, Unreadable:
             groups = {META}
         logs = [open_raft_log_file(self.disk, group, self._keys, self.sizes) for group in sorted(groups)]
         for log in logs:

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import StrEnum, unique
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from refjs.core.raft.messages import Members, Peers
 from refjs.core.raft.node import Raft
 from refjs.core.types.units import Nanos, ServerId
 
-HandOver: TypeAlias = Callable[[ServerId], None]
+HandOver = Callable[[ServerId], None]
 
 _PAIR: Final = 2
 CAUGHT_UP: Final = 64

@@ -5,7 +5,7 @@ Events and effects that occur once per message are plain classes with slots, for
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TYPE_CHECKING, final
 
 from refjs.core.engine.events import Effect, Event
 from refjs.core.lazy_dataclass import dataclass
@@ -89,6 +89,6 @@ class SendPeer:
         self.message = message
 
 
-PeerEvent: TypeAlias = PeerFound | PeerLost | ClusterBootstrapped | Retiring
-NodeEvent: TypeAlias = Event | PeerReceived | PeersReceived | SyncsDone | PeerEvent
-NodeEffect: TypeAlias = Effect | SendPeer
+PeerEvent = PeerFound | PeerLost | ClusterBootstrapped | Retiring
+NodeEvent = Event | PeerReceived | PeersReceived | SyncsDone | PeerEvent
+type NodeEffect = Effect | SendPeer

@@ -8,7 +8,7 @@ Invalid input produces one ``RouteViolation``, after which the parser ignores al
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.cluster.routes import codec
 from refjs.core.cluster.routes.events import NodeEffect, SendPeer
@@ -110,7 +110,7 @@ class RoutePong:
     __slots__ = ()
 
 
-Operation: TypeAlias = (
+Operation = (
     Greeted | Answered | Welcomed | RouteRefused | RouteViolation | MessageBatch | HelloUpdate | RoutePing | RoutePong
 )
 

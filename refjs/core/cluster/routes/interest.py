@@ -13,7 +13,7 @@ hub servers need that name to keep a leaf cluster's interest and messages from r
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
@@ -33,7 +33,7 @@ HEARTBEAT_INTERVAL: Final[Nanos] = 2 * SECOND
 ASK_INTERVAL: Final[Nanos] = SECOND // 2
 SILENCE_MAX: Final[Nanos] = 5 * SECOND
 
-Key: TypeAlias = tuple[str, Subject, bytes]
+Key = tuple[str, Subject, bytes]
 """The identity of a subscription interest: the account, the subject and the queue group."""
 
 

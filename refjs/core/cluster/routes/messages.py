@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import IntEnum, unique
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.engine.router import RouteTo
 from refjs.core.raft.messages import Message
@@ -245,7 +245,7 @@ class ReplicaNote:
         self.body = body
 
 
-PeerMessage: TypeAlias = (
+PeerMessage = (
     RouteTo
     | GroupMessage
     | InterestUpdate

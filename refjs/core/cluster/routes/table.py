@@ -6,7 +6,7 @@ If two servers dial each other at the same time, the route dialed by the server 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, Generic, Protocol, TypeVar, final
+from typing import Final, Protocol, final
 
 from refjs.core.cluster.routes import frames
 from refjs.core.cluster.routes.bootstrap import Bootstrap
@@ -45,9 +45,6 @@ class Route(Protocol):
         """Return whether the peer's operating system is known to acknowledge what it is sent."""
 
 
-R = TypeVar("R", bound=Route)
-
-
 def is_route_stale(route: Route, now: Nanos, ping_interval: Nanos = 0, ping_max: int = 0) -> bool:
     """Return whether the peer has been silent for too long. A setting of 0 selects the default."""
     silence, is_default = now - route.heard, not (ping_interval or ping_max)
@@ -62,7 +59,7 @@ def count_configured_peers(me: str, configured: list[Hello | None]) -> int:
 
 
 @final
-class RouteTable(Generic[R]):
+class RouteTable[R: Route]:
     """The routes of the server that ``hello`` describes."""
 
     def __init__(self, hello: Hello) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.sharing_rules import local_service_subject
 from refjs.core.account.subscription import Subscription
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from refjs.core.jetstream.api.handlers import Handlers
     from refjs.core.jetstream.api.request import ApiRequest
 
-Handler: TypeAlias = "Callable[[ApiRequest], None]"
+type Handler = "Callable[[ApiRequest], None]"
 
 _WHOLE: Final = b"$JS.API.>"
 _INFO_REQUEST: Final = b"$JS.API.INFO"
@@ -121,7 +121,7 @@ _OF_OPERATORS: Final = (
 An operator can move the streams of any account, and an ordinary account can move only its own streams.
 """
 
-_Endpoints: TypeAlias = tuple[_Endpoint, ...]
+type _Endpoints = tuple[_Endpoint, ...]
 
 _FOR_META: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_KEEPERS, *_OF_OPERATORS)
 _FOR_STREAM: Final[_Endpoints] = (*_OF_ONE_STREAM, *_OF_LEADERS)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.api_json import answers
 from refjs.core.api_json.consumer_requests import (
@@ -37,7 +37,7 @@ from refjs.core.types.profile import Profile
 _EPHEMERAL_NAME: Final = 8
 _UNLIMITED: Final = 1 << 30
 
-_Names: TypeAlias = list[str]
+_Names = list[str]
 """Inside ``ConsumerApi``, the name ``list`` refers to a method."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.api_json import answers
 from refjs.core.consumer.config import exceeds_consumer_limits, replica_count
@@ -57,7 +57,7 @@ class AccountUsage:
         """The replica count of each consumer that has fewer replicas than the stream."""
 
 
-Answers: TypeAlias = list[tuple[str, bytes]]
+type Answers = list[tuple[str, bytes]]
 """The name of each stream that has answered a query, and its answer."""
 
 

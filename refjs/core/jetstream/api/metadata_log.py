@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final, Protocol, TypeAlias, final
+from typing import Final, Protocol, final
 
 from refjs.core.engine.engine import Engine, Worker
 from refjs.core.engine.timers import Timer
@@ -19,7 +19,7 @@ _FORGET_AFTER: Final = 10 * SECOND
 _FORGET_AFTER_PER_STREAM: Final = 10 * MILLISECOND
 """The time until a deleted stream leaves the log. It grows with the snapshot, which keeps many deletions cheap."""
 
-Done: TypeAlias = Callable[[ApiError | None], None]
+Done = Callable[[ApiError | None], None]
 """A callback for the result of a proposal: None on success, or the error from applying the entry."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.account.subscription import Subscription
 from refjs.core.api_json import answers
@@ -31,11 +31,11 @@ from refjs.core.jetstream.streams.leader_advisories import publish_meta_rescue, 
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 
-_Answer: TypeAlias = Callable[[ApiError | None], None]
+_Answer = Callable[[ApiError | None], None]
 """A callback that replies to a request with success (None) or with an error."""
-_Asked: TypeAlias = Callable[[bytes, _Answer], None]
+_Asked = Callable[[bytes, _Answer], None]
 
-_Moved: TypeAlias = Callable[[AccountStreams, str, bytes, Post], None]
+type _Moved = Callable[[AccountStreams, str, bytes, Post], None]
 
 
 @final

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.api_json import answers
 from refjs.core.api_json.cluster_requests import MoveRequest
@@ -20,7 +20,7 @@ from refjs.core.types.config import Placement, StreamConfig
 from refjs.core.types.plain import decode_stream_config, encode_config
 from refjs.core.types.units import Nanos
 
-Post: TypeAlias = Callable[[bytes], None]
+type Post = Callable[[bytes], None]
 """A callback that sends an encoded response to the requesting client."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
@@ -46,7 +46,7 @@ def new_upload_subject(stream: str, rng: Rng) -> str:
     return f"$JS.SNAPSHOT.RESTORE.{stream}.{rng.token(_ID_SIZE).decode()}"
 
 
-OnDone: TypeAlias = Callable[[], None]
+type OnDone = Callable[[], None]
 """A completion callback, which may be called immediately or later."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.api_json.delivery_requests import decode_nak_delay
@@ -15,7 +15,7 @@ from refjs.core.types.rule_set import LATEST_RULES, RuleSet
 from refjs.core.types.units import Nanos, Subject
 from refjs.core.wire import headers
 
-Answer: TypeAlias = Callable[[GroupOutcome], None]
+Answer = Callable[[GroupOutcome], None]
 """A callback that receives the result of a log entry, if this server proposed the entry and is still the leader."""
 
 NEXT: Final = b"+NXT"

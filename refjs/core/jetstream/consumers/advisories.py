@@ -5,7 +5,7 @@ The server publishes an event only if its subject has a subscriber at that momen
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.api_json.answers import stream_state_json
@@ -30,7 +30,7 @@ class Raw:
         self.text = text
 
 
-Member: TypeAlias = tuple[str, str | int | Raw]
+Member = tuple[str, str | int | Raw]
 
 _PERCENT: Final = 100
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import OrderedDict
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.consumer.entries import AdvanceTime, ConsumerEntry, Deliver, Nak
@@ -24,7 +24,7 @@ from refjs.core.wire import headers
 
 ACK_SUBJECT_TYPICAL: Final = 100
 
-Status: TypeAlias = tuple[Subject, bytes]
+type Status = tuple[Subject, bytes]
 """A status message, given as its destination subject and its header block."""
 
 
@@ -210,7 +210,7 @@ class DeliveryService(ABC):
     def waiting_request_count(self) -> int:
         """Return the number of waiting pull requests."""
 
-    def notify_shutdown(self) -> None:  # noqa: B027 - push consumers send no shutdown status
+    def notify_shutdown(self) -> None:
         """Notify the waiting clients that the server is shutting down (CON-PUL-021)."""
 
     @abstractmethod

@@ -7,7 +7,7 @@ After a leader change, the uncommitted batch is lost and the publisher must star
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.api_json import answers
 from refjs.core.engine.engine import Engine
@@ -35,9 +35,9 @@ INFLIGHT_MAX: Final = 1_000
 MESSAGES_MAX: Final = 1_000
 IDLE_MAX: Final[Nanos] = 10 * SECOND
 
-Commit: TypeAlias = Callable[[bytes, list[Publish], Subject], None]
+type Commit = Callable[[bytes, list[Publish], Subject], None]
 """A callback that takes a batch ID, messages and a reply subject, and proposes the messages as one log entry."""
-Post: TypeAlias = Callable[[Subject, bytes], None]
+type Post = Callable[[Subject, bytes], None]
 
 
 @final

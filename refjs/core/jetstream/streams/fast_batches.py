@@ -8,7 +8,7 @@ that steps down passes that state on. After a leader has failed, the publisher m
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.api_json import answers
 from refjs.core.engine.engine import Engine
@@ -42,9 +42,9 @@ INFLIGHT_PER_STREAM_MAX: Final = 1_000
 INFLIGHT_MAX: Final = 50_000
 IDLE_MAX: Final[Nanos] = 10 * SECOND
 
-Post: TypeAlias = Callable[[Subject, bytes], None]
-Propose: TypeAlias = Callable[[Publish, Answer], None]
-Acknowledge: TypeAlias = Callable[[Subject, bytes, Seq, int, bool], None]
+type Post = Callable[[Subject, bytes], None]
+type Propose = Callable[[Publish, Answer], None]
+Acknowledge = Callable[[Subject, bytes, Seq, int, bool], None]
 """A callback that sends the final ack of a batch.
 
 The callback takes the reply subject, the batch ID, the last stored sequence, the message count, and whether the last

@@ -6,7 +6,7 @@ Every replica queues the response to a stream create or update request, but only
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias, final
+from typing import final
 
 from refjs.core.account.account import Account
 from refjs.core.api_json import answers
@@ -16,7 +16,7 @@ from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.types.records import StreamInfo
 from refjs.core.types.units import Subject
 
-_Say: TypeAlias = Callable[[], None]
+type _Say = Callable[[], None]
 
 
 @final

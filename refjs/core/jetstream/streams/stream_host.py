@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
@@ -101,7 +101,7 @@ from refjs.core.wire import headers
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
 _CONSUMER_START_WORK: Final = 4
-_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], None]"
+type _Propose = "Callable[[Publish | Publishes, list[Subject]], None]"
 
 
 @final

@@ -139,7 +139,7 @@ class StreamPause(LogPause):
             self._is_due = False
             try:
                 is_done = self._advance()
-            except (LostBodyError, UnreadableMessage):  # The replica is half changed, and is about to be replaced.
+            except LostBodyError, UnreadableMessage:  # The replica is half changed, and is about to be replaced.
                 self.cancel()
                 raise
             if is_done:

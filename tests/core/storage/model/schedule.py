@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from itertools import cycle
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
 from refjs.conform.traces.trace import Request, Trace
-
-_T = TypeVar("_T")
 
 EVENTS: Final = {
     "pipeline": 3,
@@ -82,7 +80,7 @@ class Draws:
         """Return a number from zero to just below ``limit``."""
         return next(self._numbers) % limit
 
-    def choice(self, choices: Sequence[_T]) -> _T:
+    def choice[T](self, choices: Sequence[T]) -> T:
         """Return one of ``choices``."""
         return choices[self.below(len(choices))]
 
