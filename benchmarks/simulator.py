@@ -86,7 +86,7 @@ def _measure_runs_per_second(scenario: Scenario) -> float:
 def _measure_checker_rate(property_id: str) -> float:
     publishes = [Publish("p", f"v{n}", 10 * n, f"v{n}") for n in range(_OPERATIONS)]
     for n, publish in enumerate(publishes):
-        publish.outcome, publish.completed, publish.seq = Outcome.OK, 10 * n + 15, n + 1
+        publish.outcome, publish.effective_by, publish.seq = Outcome.OK, 10 * n + 15, n + 1
     messages = tuple((n + 1, f"v{n}") for n in range(_OPERATIONS))
     observed = [Observed(0, f"n{server}", "S", _OPERATIONS, "", messages) for server in range(3)]
     evidence = Evidence(publishes={"S": publishes}, observed={"S": observed})

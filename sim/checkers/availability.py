@@ -255,7 +255,7 @@ def _find_stalled_publishes(
                     actual="the client was still waiting",
                 )
                 for publish in publishes
-                if min(until, publish.ended) - max(since, publish.invoked) > limit
+                if min(until, publish.waited_until) - max(since, publish.invoked) > limit
             ]
     return findings
 

@@ -125,15 +125,15 @@ def _find_delivery_waits(evidence: Evidence, consumer: str) -> Iterator[tuple[st
         actual = given[publish.seq][0].at if publish.seq in given else NEVER
         if (
             publish.outcome is Outcome.OK
-            and actual - publish.completed > slack
+            and actual - publish.effective_by > slack
             and not publish.duplicate
             and interest.must_deliver(publish)
             and removals.was_never_removed(publish.seq)
         ):
-            if publish.completed >= stable_at:
-                yield f"{publish} was available", publish.completed, actual
-            elif publish.completed < troubled:
-                yield f"{publish} was available", publish.completed, min(actual, troubled)
+            if publish.effective_by >= stable_at:
+                yield f"{publish} was available", publish.effective_by, actual
+            elif publish.effective_by < troubled:
+                yield f"{publish} was available", publish.effective_by, min(actual, troubled)
     if terms.ack_policy != "explicit":
         return
     for seq, deliveries in given.items():
@@ -216,7 +216,7 @@ def check_configs_converge(evidence: Evidence) -> Verdict:
 def _possible_consumer_configs(evidence: Evidence, info: ConsumerInfoSeen) -> list[ConsumerTerms]:
     """Return the last configuration that was confirmed before an info request, and those that were requested later."""
     asked = [each for each in evidence.asked(Action.CREATE_CONSUMER) if each.record.target == info.consumer]
-    first = max((number for number, each in enumerate(asked) if each.completed < info.since), default=0)
+    first = max((number for number, each in enumerate(asked) if each.effective_by < info.since), default=0)
     return [each.record.consumer for each in asked[first:] if each.record.consumer is not None]
 
 

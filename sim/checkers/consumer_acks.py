@@ -175,7 +175,7 @@ def _find_publishes_to_deliver(evidence: Evidence, interest: Interest) -> list[P
     removals, held, since = Removals(evidence, stream), _stored_seqs(evidence, stream), 0
     if removals.terms.retention == "interest":
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == interest.name]
-        since = min((request.completed for request in created), default=0)
+        since = min((request.effective_by for request in created), default=0)
     publishes = evidence.publishes.get(stream, [])
     # A publish that is acknowledged as a duplicate refers to an earlier publish of the same value.
     early = {publish.value for publish in publishes if publish.invoked < since}

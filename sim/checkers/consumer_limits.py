@@ -152,7 +152,7 @@ def pause_intervals(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
         windows = pauses.setdefault(request.record.target, [])
         if request.record.action is Action.PAUSE and request.outcome is Outcome.OK:
             ends = request.record.until or NEVER
-            windows.append((request.completed, ends - evidence.bounds.clock_ns))
+            windows.append((request.effective_by, ends - evidence.bounds.clock_ns))
         elif request.record.action in {Action.RESUME, Action.PAUSE, Action.DELETE_CONSUMER} and windows:
             windows[-1] = windows[-1][0], min(windows[-1][1], request.invoked)
     return {consumer: windows for consumer, windows in pauses.items() if windows}

@@ -60,7 +60,7 @@ class _Log:
         self._held = dict(max(evidence.observed[origin.name], key=lambda node: node.last_seq).messages)
         self._values = dict(sorted(({publish.seq: publish.value for publish in acked} | self._held).items()))
         self._subjects = {publish.value: publish.subject for publish in publishes}
-        self._completed = {publish.seq: publish.completed for publish in acked if not publish.duplicate}
+        self._completed = {publish.seq: publish.effective_by for publish in acked if not publish.duplicate}
         others = [each.name for each in every if each.copy == origin.copy and each is not origin] + [origin.copy]
         self._foreign = {publish.value for name in others for publish in evidence.publishes.get(name, [])}
         """The values that may have reached the copy in another way."""

@@ -44,6 +44,7 @@ from sim.histories.records import (
 )
 from sim.histories.records import Ended as EndedRecord
 from sim.histories.records import Quieted as QuietedRecord
+from sim.histories.unknown import UNKNOWN, Unknown
 from sim.plans.actions import AddConsumer
 from sim.plans.plan import BadPlanError, Plan, plan_of
 from sim.world.world import NEVER
@@ -62,10 +63,9 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         "attempts",
         "batch",
         "client",
-        "completed",
         "connection",
         "duplicate",
-        "ended",
+        "effective_by",
         "error",
         "expects",
         "invoked",
@@ -76,6 +76,7 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         "seq",
         "subject",
         "value",
+        "waited_until",
     )
 
     def __init__(self, client: str, value: str, invoked: Nanos, message_id: str = "", subject: str = "") -> None:
@@ -89,13 +90,13 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         self.connection = ""
         self.rolls_up = False
         self.outcome = Outcome.UNKNOWN
-        self.completed = NEVER
+        self.effective_by = NEVER
+        """The time by which the publish has taken effect, if at all. The checkers need a bound for every outcome."""
         self.seq: Seq = 0
         self.duplicate = False
         self.attempts = 1
         self.error = ""
-        self.ended = NEVER
-        """The time at which the client stopped waiting, even if it received no response."""
+        self.waited_until = NEVER
         self.acknowledged = False
         """Whether the client received an ack. The outcome remains unknown if the publish outlives its stream."""
         self.outlives_stream = False
@@ -104,6 +105,16 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         A message that was in flight during a stream deletion may be in the deleted stream or in a later stream with the
         same name.
         """
+
+    @property
+    def completed(self) -> Nanos | Unknown:
+        """The time at which the client learnt the outcome, or ``UNKNOWN`` if it never did."""
+        return _time_or_unknown(self.effective_by)
+
+    @property
+    def ended(self) -> Nanos | Unknown:
+        """The time at which the client got a response or gave up, or ``UNKNOWN`` if it was still waiting."""
+        return _time_or_unknown(self.waited_until)
 
     @property
     def key(self) -> str:
@@ -118,7 +129,7 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         subject = f" on {self.subject}" if self.subject else ""
         return (
             f"publish {self.value}{subject} by {self.client} ({result}, "
-            f"{_format_time_span(self.invoked, self.completed)})"
+            f"{_format_time_span(self.invoked, self.effective_by)})"
         )
 
 
@@ -129,9 +140,14 @@ class Read:
 
     record: Reading
     outcome: Outcome = Outcome.UNKNOWN
-    completed: Nanos = NEVER
+    effective_by: Nanos = NEVER
     seq: Seq = 0
     value: str = ""
+
+    @property
+    def completed(self) -> Nanos | Unknown:
+        """The time at which the client learnt the outcome, or ``UNKNOWN`` if it never did."""
+        return _time_or_unknown(self.effective_by)
 
     @property
     def invoked(self) -> Nanos:
@@ -143,7 +159,7 @@ class Read:
         wanted = f"the last message on {record.subject}" if record.subject else f"sequence {record.seq}"
         return (
             f"read of {wanted} in {record.stream} by {record.client} "
-            f"({_format_time_span(self.invoked, self.completed)})"
+            f"({_format_time_span(self.invoked, self.effective_by)})"
         )
 
 
@@ -154,9 +170,14 @@ class Request:
 
     record: Requested
     outcome: Outcome = Outcome.UNKNOWN
-    completed: Nanos = NEVER
+    effective_by: Nanos = NEVER
     error: str = ""
     attempts: int = 1
+
+    @property
+    def completed(self) -> Nanos | Unknown:
+        """The time at which the client learnt the outcome, or ``UNKNOWN`` if it never did."""
+        return _time_or_unknown(self.effective_by)
 
     @property
     def invoked(self) -> Nanos:
@@ -168,9 +189,8 @@ class Request:
         options = {"sequence": record.seq, "filter": record.subject, "keep": record.keep, "server": record.server}
         given = ", ".join([f"{name} {value}" for name, value in options.items() if value])
         asked = f"{record.action} {record.target}{f' with {given}' if given else ''} by {record.client}"
-        return (
-            f"{asked} ({_format_outcome(self.outcome, self.error)}, {_format_time_span(self.invoked, self.completed)})"
-        )
+        span = _format_time_span(self.invoked, self.effective_by)
+        return f"{asked} ({_format_outcome(self.outcome, self.error)}, {span})"
 
 
 @final
@@ -236,7 +256,7 @@ class Evidence:
             if publish.rolls_up and publish.outcome is not Outcome.FAIL:
                 where = Action.PURGE, stream
                 record = Requested(publish.invoked, publish.client, 0, *where, seq=publish.seq, subject=publish.subject)
-                asked.append(Request(record, publish.outcome, publish.completed))
+                asked.append(Request(record, publish.outcome, publish.effective_by))
         return sorted(asked, key=_invocation_time)
 
     def asked(self, *actions: Action) -> list[Request]:
@@ -257,8 +277,8 @@ class Evidence:
         remains valid until the servers confirm a different configuration.
         """
         changes = [r for r in self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM) if r.record.target == stream]
-        granted = [each for each in changes if each.outcome is Outcome.OK and each.completed < at]
-        late = [each for each in changes if each.completed > changes[-1].invoked or each.attempts > 1]
+        granted = [each for each in changes if each.outcome is Outcome.OK and each.effective_by < at]
+        late = [each for each in changes if each.effective_by > changes[-1].invoked or each.attempts > 1]
         terms = [each.record.stream for each in [*granted[-1:], *late] if each.record.stream is not None]
         # Cancelling a stream move restores the stream's previous replica count and placement tags.
         if any(each.record.target == stream for each in self.asked(Action.CANCEL_MOVE)):
@@ -289,7 +309,7 @@ class Evidence:
     def may_be_gone(self, name: str) -> bool:
         """Return whether a stream, a consumer or the consumer's stream may have been deleted and not recreated."""
         names = {name, name.partition("/")[0]}
-        deleted = [request.completed for request in self.asked(*DELETIONS) if request.record.target in names]
+        deleted = [request.effective_by for request in self.asked(*DELETIONS) if request.record.target in names]
         created = [r.invoked for r in self.asked(*CREATIONS) if r.record.target == name and r.outcome is Outcome.OK]
         return (bool(deleted) and max(created, default=0) <= max(deleted)) or self._may_be_deleted_as_inactive(name)
 
@@ -335,9 +355,9 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             ended = running.pop(record.operation)
             _complete_operation(ended, record)
             if isinstance(ended, Request) and _may_be_repeated_delete(evidence, ended):
-                ended.outcome, ended.completed = Outcome.UNKNOWN, NEVER
+                ended.outcome, ended.effective_by = Outcome.UNKNOWN, NEVER
             if isinstance(ended, Request) and ended.outcome is Outcome.OK and ended.record.action in CREATIONS:
-                evidence.created_at[ended.record.target] = ended.completed
+                evidence.created_at[ended.record.target] = ended.effective_by
             if (
                 without_deleted
                 and isinstance(ended, Request)
@@ -414,7 +434,7 @@ def _drop_records_if_deleted(evidence: Evidence, request: Requested) -> None:
     evidence.requests = [
         each
         for each in evidence.requests
-        if each.completed == NEVER
+        if each.effective_by == NEVER
         or each.record.action in DELETIONS
         or not _is_covered_by_deletion(each.record.target, gone)
     ]
@@ -440,7 +460,7 @@ def _drop_deliveries_of_deleted_asset(evidence: Evidence, created: Request) -> N
     its creation is confirmed, because the stream has no consumers yet.
     """
     name = created.record.target
-    since = created.invoked if "/" in name else created.completed
+    since = created.invoked if "/" in name else created.effective_by
     if created.record.action in CREATIONS and any(each.record.target == name for each in evidence.asked(*DELETIONS)):
         evidence.delivered = [
             each for each in evidence.delivered if each.at >= since or not _is_covered_by_deletion(each.consumer, name)
@@ -449,7 +469,9 @@ def _drop_deliveries_of_deleted_asset(evidence: Evidence, created: Request) -> N
 
 def _drop_stale_stream_infos(evidence: Evidence) -> None:
     """Drop the stream info that was requested before a deletion was confirmed, and that arrived after it."""
-    deleted = {each.record.target: each.completed for each in evidence.asked(*DELETIONS) if each.outcome is Outcome.OK}
+    deleted = {
+        each.record.target: each.effective_by for each in evidence.asked(*DELETIONS) if each.outcome is Outcome.OK
+    }
     evidence.others[StreamInfoSeen.__name__] = [
         each for each in evidence.of(StreamInfoSeen) if each.since >= deleted.get(each.stream, 0)
     ]
@@ -503,7 +525,7 @@ def _complete_operation(operation: Publish | Read | Request, end: Completed) -> 
         return
     operation.outcome = end.outcome
     if end.outcome is not Outcome.UNKNOWN:
-        operation.completed = end.at
+        operation.effective_by = end.at
     if isinstance(operation, Request):
         operation.error, operation.attempts = end.error, end.attempts
     else:
@@ -512,13 +534,17 @@ def _complete_operation(operation: Publish | Read | Request, end: Completed) -> 
 
 def _complete_publish(publish: Publish, end: Completed) -> None:
     outcome = end.outcome
-    publish.ended, publish.attempts, publish.duplicate = end.at, end.attempts, end.duplicate
+    publish.waited_until, publish.attempts, publish.duplicate = end.at, end.attempts, end.duplicate
     publish.acknowledged = outcome is Outcome.OK
     if publish.outlives_stream and outcome is Outcome.OK:
         return  # The message may be in a later stream with the same name.
     publish.outcome, publish.seq, publish.error = outcome, end.seq, end.error
     if outcome is not Outcome.UNKNOWN:
-        publish.completed = end.at
+        publish.effective_by = end.at
+
+
+def _time_or_unknown(time: Nanos) -> Nanos | Unknown:
+    return time if time < NEVER else UNKNOWN
 
 
 def _format_outcome(outcome: Outcome, error: str) -> str:

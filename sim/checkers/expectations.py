@@ -93,11 +93,11 @@ class Removals:
             if record.action is Action.DELETE:
                 self._deleted.add(record.seq)
             elif record.subject or record.keep:
-                self._purges.append(_Purge(record, request.completed, publishes, held))
+                self._purges.append(_Purge(record, request.effective_by, publishes, held))
             elif record.seq:
                 self._kept_from = max(self._kept_from, record.seq)
             else:
-                self._purged_before = max(self._purged_before, request.completed)
+                self._purged_before = max(self._purged_before, request.effective_by)
         asked = self._deleted or self._kept_from or self._purged_before or self._purges
         ever = evidence.all_terms(stream)
         self._messages = _min_messages_to_evict(ever)
@@ -183,7 +183,7 @@ class Interest:
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == name]
         self._requested: Nanos = created[0].invoked if created else 0
         if created and self.terms.deliver_policy not in {"all", "by_start_sequence"}:
-            self._since = created[0].completed
+            self._since = created[0].effective_by
 
     def must_deliver(self, publish: Publish) -> bool:
         """Return whether the consumer must deliver the message."""
@@ -191,7 +191,7 @@ class Interest:
 
     def may_deliver(self, publish: Publish) -> bool:
         """Return whether the consumer's start position can include the message."""
-        is_before_start = self.terms.deliver_policy == "new" and publish.completed < self._requested
+        is_before_start = self.terms.deliver_policy == "new" and publish.effective_by < self._requested
         return publish.seq >= self._from_seq and not is_before_start and self.matches_filter(publish)
 
     def matches_filter(self, publish: Publish) -> bool:

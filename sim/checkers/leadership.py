@@ -98,11 +98,11 @@ def _find_groups_that_must_have_leader(evidence: Evidence) -> list[str]:
         if mark.mark is Mark.LED:
             first.setdefault(mark.group, mark.at)
     deletions = evidence.asked(Action.DELETE_STREAM)
-    early = [each for each in evidence.asked(Action.CREATE_STREAM) if each.completed <= (evidence.quiet_at or 0)]
+    early = [each for each in evidence.asked(Action.CREATE_STREAM) if each.effective_by <= (evidence.quiet_at or 0)]
     return sorted(
         group
         for group, led in first.items()
-        if not any(f"/{each.record.target}-" in group and each.completed > led for each in deletions)
+        if not any(f"/{each.record.target}-" in group and each.effective_by > led for each in deletions)
         if "/" not in group
         or led <= election_deadline(evidence, group)
         or any(f"/{e.record.target}-" in group for e in early)
@@ -129,7 +129,7 @@ def _may_be_client_caused_election(evidence: Evidence, group: str, when: Nanos) 
         for each in evidence.asked(Action.UPDATE_STREAM)
         if was_move_or_scale_requested(evidence, each.record.target)
     ]
-    spans = [(each.invoked, each.completed) for each in requests if f"/{each.record.target}-" in group]
+    spans = [(each.invoked, each.effective_by) for each in requests if f"/{each.record.target}-" in group]
     spans += [
         (mark.at - slack, mark.at)
         for mark in evidence.marks
@@ -180,27 +180,29 @@ def check_publishes_after_heal(evidence: Evidence) -> Verdict:
 def _find_publishes_to_live_stream(evidence: Evidence, stream: str) -> list[Publish]:
     """Return the publishes to a stream, except those that may have failed between its deletion and its recreation."""
     publishes = evidence.publishes[stream]
-    created = [each.completed for each in evidence.asked(Action.CREATE_STREAM) if each.record.target == stream]
+    created = [each.effective_by for each in evidence.asked(Action.CREATE_STREAM) if each.record.target == stream]
     for deletion in evidence.asked(Action.DELETE_STREAM):
         if deletion.record.target == stream:
-            back = min((at for at in created if at > deletion.completed), default=deletion.completed)
+            back = min((at for at in created if at > deletion.effective_by), default=deletion.effective_by)
             limit = back + evidence.bounds.answer_ns
             publishes = [
                 p
                 for p in publishes
-                if _has_normal_publish_response(p) or p.invoked > back or not deletion.invoked <= p.ended <= limit
+                if _has_normal_publish_response(p)
+                or p.invoked > back
+                or not deletion.invoked <= p.waited_until <= limit
             ]
     return publishes
 
 
 def _format_no_ack_violation(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
     expected = f"an acknowledgement because the cluster should have recovered by {seconds(since)}"
-    if publish.ended == NEVER:
+    if publish.waited_until == NEVER:
         return format_violation(
             evidence.ended_at, publish, expected=expected, actual="the run ended without a response"
         )
     actual = "the publish failed" if publish.outcome is Outcome.FAIL else "the client gave up without a response"
-    return format_violation(publish.ended, publish, expected=expected, actual=actual)
+    return format_violation(publish.waited_until, publish, expected=expected, actual=actual)
 
 
 def _find_unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
@@ -263,9 +265,9 @@ def _failed_due_to_crash(evidence: Evidence, publish: Publish) -> bool:
     ends = _crash_times(evidence)
     since = publish.invoked - evidence.bounds.leader_ns
     if publish.error == CONNECTION_BROKE:
-        theirs = [p.completed for each in evidence.publishes.values() for p in each if p.client == publish.client]
+        theirs = [p.effective_by for each in evidence.publishes.values() for p in each if p.client == publish.client]
         since = max([0, *(at for at in theirs if at < publish.invoked)])
-    return any(since <= at <= publish.ended for at in ends)
+    return any(since <= at <= publish.waited_until for at in ends)
 
 
 def _find_unanswered_info_requests(evidence: Evidence, since: Nanos) -> list[Finding]:
@@ -281,7 +283,7 @@ def _find_unanswered_info_requests(evidence: Evidence, since: Nanos) -> list[Fin
     reports: dict[str, list[Nanos]] = {}
     for request in evidence.asked(Action.CREATE_CONSUMER):
         if request.outcome is Outcome.OK and request.record.target in evidence.consumers:
-            reports.setdefault(request.record.target, [request.completed])
+            reports.setdefault(request.record.target, [request.effective_by])
     for floor in evidence.floors:
         if floor.consumer in reports:
             reports[floor.consumer].append(floor.at)
@@ -313,7 +315,7 @@ def _find_waiting_publishes(evidence: Evidence, asked: list[Publish], since: Nan
     if evidence.ended_at < since + evidence.bounds.answer_ns:
         return []
     latest = {publish.client: publish for publish in asked}
-    return [publish for publish in latest.values() if publish.ended == NEVER and publish.invoked < since]
+    return [publish for publish in latest.values() if publish.waited_until == NEVER and publish.invoked < since]
 
 
 def _find_abandoned_publishes(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
@@ -323,9 +325,11 @@ def _find_abandoned_publishes(evidence: Evidence, asked: list[Publish], since: N
     period if no publish at all succeeded after faults were healed.
     """
     healed = evidence.quiet_at or 0
-    is_served = any(publish.outcome is Outcome.OK and publish.completed > healed for publish in asked)
+    is_served = any(publish.outcome is Outcome.OK and publish.effective_by > healed for publish in asked)
     limit = since + evidence.bounds.answer_ns if is_served else since
-    return [p for p in asked if p.invoked < since and limit < p.ended < NEVER and not _has_normal_publish_response(p)]
+    return [
+        p for p in asked if p.invoked < since and limit < p.waited_until < NEVER and not _has_normal_publish_response(p)
+    ]
 
 
 def _has_normal_publish_response(publish: Publish) -> bool:

@@ -55,7 +55,7 @@ def check_deletions_persist(evidence: Evidence) -> Verdict:
     """M6: check that a stream or consumer that was deleted and not recreated is not listed at the end of the run."""
     findings: list[Finding] = []
     deleted = {r.record.target: r for r in evidence.asked(*DELETIONS) if r.outcome is Outcome.OK}
-    created = [(request.record.target, request.completed) for request in evidence.asked(*CREATIONS)]
+    created = [(request.record.target, request.effective_by) for request in evidence.asked(*CREATIONS)]
     created += evidence.created_at.items()
     gone = {
         name: request
@@ -90,14 +90,16 @@ def check_create_configs_match(evidence: Evidence) -> Verdict:
             if not _has_same_config(winner, request):
                 expected = f"an error because {winner} had a different configuration"
                 findings.append(
-                    format_violation(request.completed, request, expected=expected, actual="both had succeeded")
+                    format_violation(request.effective_by, request, expected=expected, actual="both had succeeded")
                 )
     for request in requests:
         refused = request.outcome is Outcome.FAIL and _TAKEN in request.error
         winner = winners.get(request.record.target, request)
         if refused and winner is not request and _has_same_config(winner, request):
             expected = f"success because it is identical to {winner}"
-            findings.append(format_violation(request.completed, request, expected=expected, actual="it was rejected"))
+            findings.append(
+                format_violation(request.effective_by, request, expected=expected, actual="it was rejected")
+            )
     return verdict_from_findings("M2", M2, findings, examined=len(requests))
 
 
@@ -124,7 +126,7 @@ def _check_peer_removed(evidence: Evidence, stream: str, servers: Sequence[str])
         or _was_any_server_evacuated_or_lost(evidence)
     ):
         return []
-    if any(each is not last and each.completed > last.invoked and _may_be_reordered(each, last) for each in changes):
+    if any(each is not last and each.effective_by > last.invoked and _may_be_reordered(each, last) for each in changes):
         return []
     actual = f"{stream} was still assigned to {last.record.server}"
     return [
@@ -156,7 +158,7 @@ def _may_await_replacement_replica(evidence: Evidence, stream: str) -> bool:
 
 
 def _completion_time(request: Request) -> Nanos:
-    return request.completed
+    return request.effective_by
 
 
 def _check_placement(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[Finding]:

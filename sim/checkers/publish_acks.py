@@ -73,7 +73,7 @@ def check_unique_sequences(evidence: Evidence) -> Verdict:
                     actual = f"it got sequence {publish.seq}, which was also given to {first}"
                     findings.append(_format_wrong_ack_violation(publish, "an unused sequence", actual))
         findings += [
-            _format_reused_seq_violation(read.completed, read, read.seq, holder, f"the read returned {read.value}")
+            _format_reused_seq_violation(read.effective_by, read, read.seq, holder, f"the read returned {read.value}")
             for read in evidence.reads.get(stream, [])
             if read.seq and holder.setdefault(read.seq, read.value) != read.value
         ]
@@ -92,7 +92,7 @@ def check_unique_sequences(evidence: Evidence) -> Verdict:
 
 
 def _format_wrong_ack_violation(publish: Publish, expected: str, actual: str) -> Finding:
-    return format_violation(publish.completed, publish, expected=expected, actual=actual)
+    return format_violation(publish.effective_by, publish, expected=expected, actual=actual)
 
 
 def _format_reused_seq_violation(at: Nanos, request: object, seq: Seq, holder: dict[Seq, str], actual: str) -> Finding:
@@ -137,12 +137,12 @@ def _collect_confirmed_appends(publishes: list[Publish], observed: list[Observed
         if publish.outcome is acknowledged:
             append = by_key.get(key)
             if append is None:
-                append = by_key[key] = _Append(publish.seq, NEVER, publish.completed, publish)
+                append = by_key[key] = _Append(publish.seq, NEVER, publish.effective_by, publish)
             elif publish.seq != append.seq and not publish.duplicate:
-                again.append(_Append(publish.seq, publish.invoked, publish.completed, publish))
+                again.append(_Append(publish.seq, publish.invoked, publish.effective_by, publish))
                 continue
-            elif publish.completed < append.latest:
-                append.latest = publish.completed
+            elif publish.effective_by < append.latest:
+                append.latest = publish.effective_by
             if not publish.duplicate:
                 append.earliest = publish.invoked
             elif publish.attempts > 1:
@@ -212,12 +212,12 @@ def _group_by_msg_id(publishes: list[Publish]) -> list[list[Publish]]:
 
 def _msg_id_group_time_span(group: list[Publish]) -> Nanos:
     """Return the time span covered by a group of publishes with the same message ID."""
-    return max(p.completed if p.completed < NEVER else p.invoked for p in group) - group[0].invoked
+    return max(p.effective_by if p.effective_by < NEVER else p.invoked for p in group) - group[0].invoked
 
 
 def _retry_duration(publish: Publish) -> Nanos:
     """Return how long the client may have kept retrying a publish."""
-    return 0 if publish.attempts == 1 and publish.ended < NEVER else publish.ended - publish.invoked
+    return 0 if publish.attempts == 1 and publish.waited_until < NEVER else publish.waited_until - publish.invoked
 
 
 def _find_conflicting_acks(group: list[Publish], window_ns: Nanos) -> list[Finding]:

@@ -35,7 +35,7 @@ def check_per_connection_order(evidence: Evidence) -> Verdict:
                         f"a sequence above {before.seq} because it was sent on {publish.connection} after {before}"
                     )
                     actual = f"it got sequence {publish.seq}"
-                    findings.append(format_violation(publish.completed, publish, expected=expected, actual=actual))
+                    findings.append(format_violation(publish.effective_by, publish, expected=expected, actual=actual))
                 else:
                     latest[publish.connection] = publish
     return verdict_from_findings("P5", P5, findings, examined=examined)
@@ -64,7 +64,7 @@ def check_expected_last_seq(evidence: Evidence) -> Verdict:
             is_last = publish.expects < publish.seq and (before is None or before.seq <= publish.expects)
             if not is_last or subjects.get(publish.expects, publish.subject) != publish.subject:
                 follows = before or "no other message on its subject"
-                at = publish.completed if publish.outcome is Outcome.OK else evidence.ended_at
+                at = publish.effective_by if publish.outcome is Outcome.OK else evidence.ended_at
                 expected = f"a rejection unless the subject's last sequence is {publish.expects}"
                 findings.append(
                     format_violation(at, publish, expected=expected, actual=f"it had been stored after {follows}")

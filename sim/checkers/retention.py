@@ -97,7 +97,7 @@ def _seqs_acked_or_needed_by_copies(
             if (
                 origin.must_copy_message(seq, publish.subject)
                 and publish.value in (held or ())
-                and publish.completed <= acked_by
+                and publish.effective_by <= acked_by
             ):
                 copied.add(seq)
             elif origin.may_copy_message(seq, publish.subject):
@@ -125,7 +125,7 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
         examined += len(acked)
         if retention == "workqueue":
             deletions = evidence.asked(Action.DELETE_CONSUMER)
-            since = max((r.completed for r in deletions if r.record.target.partition("/")[0] == stream), default=-1)
+            since = max((r.effective_by for r in deletions if r.record.target.partition("/")[0] == stream), default=-1)
             # Skip publishes from before a consumer deletion, because the records of that consumer's acks were dropped.
             new = [p for p in acked if p.invoked > since and not (p.duplicate and since >= 0)]
             owed = [(p, "") for p in new if p.seq not in taken]
@@ -178,7 +178,7 @@ def _surviving_consumers(evidence: Evidence, stream: str) -> list[tuple[Interest
     for request in evidence.asked(Action.CREATE_CONSUMER):
         name = request.record.target
         if name.partition("/")[0] == stream and name not in deleted:
-            since[name] = min(since.get(name, NEVER), request.completed)
+            since[name] = min(since.get(name, NEVER), request.effective_by)
     return [(Interest(evidence, name), begin) for name, begin in since.items()]
 
 

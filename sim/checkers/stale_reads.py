@@ -28,7 +28,7 @@ class _RegisterOperation(NamedTuple):
     seq: Seq
     is_read: bool
     invoked: Nanos
-    completed: Nanos
+    effective_by: Nanos
 
 
 def count_stale_reads(evidence: Evidence) -> tuple[int, int]:
@@ -52,8 +52,8 @@ def count_misordered_key_ops(writes: list[Publish], reads: list[Read]) -> int:
     started after an operation on a higher version completed. A write is also out of order if it started after a client
     had already read the written value.
     """
-    positions = [_RegisterOperation(publish.seq, False, publish.invoked, publish.completed) for publish in writes]  # noqa: FBT003
-    positions += [_RegisterOperation(each.seq, True, each.invoked, each.completed) for each in reads]  # noqa: FBT003
+    positions = [_RegisterOperation(publish.seq, False, publish.invoked, publish.effective_by) for publish in writes]  # noqa: FBT003
+    positions += [_RegisterOperation(each.seq, True, each.invoked, each.effective_by) for each in reads]  # noqa: FBT003
     late = 0
     # The earliest completion times of the operations on higher versions of the key and on the current version.
     above, here, version = NEVER, NEVER, -1
@@ -61,7 +61,7 @@ def count_misordered_key_ops(writes: list[Publish], reads: list[Read]) -> int:
         if position.seq != version:
             above, here, version = min(above, here), NEVER, position.seq
         late += position.invoked > (above if position.is_read else min(above, here))
-        here = min(here, position.completed)
+        here = min(here, position.effective_by)
     return late
 
 
@@ -72,11 +72,11 @@ def count_misordered_appends(writes: list[Publish], reads: list[Read]) -> int:
     that the message was not stored before the read started.
     """
     begins = {publish.seq: publish.invoked for publish in writes}
-    ends = {publish.seq: publish.completed for publish in writes}
+    ends = {publish.seq: publish.effective_by for publish in writes}
     for each in reads:
         seq = each.record.seq
         if each.seq and seq in ends:
-            ends[seq] = min(ends[seq], each.completed)
+            ends[seq] = min(ends[seq], each.effective_by)
         elif seq in begins:
             begins[seq] = max(begins[seq], each.invoked)
     late, above = 0, NEVER
@@ -117,7 +117,9 @@ def check_no_stale_reads(evidence: Evidence) -> Verdict:
                 )
             if last is not None and read.seq < last.seq:
                 actual = f"it found {read.value} at sequence {read.seq}" if read.seq else "it found nothing"
-                findings.append(format_violation(read.completed, read, expected=f"the value of {last}", actual=actual))
+                findings.append(
+                    format_violation(read.effective_by, read, expected=f"the value of {last}", actual=actual)
+                )
     return verdict_from_findings("P15", P15, findings, examined=examined)
 
 
@@ -128,7 +130,7 @@ def _find_wrong_values(evidence: Evidence, stream: str, reads: list[Read]) -> li
     acked = {p.seq: p for p in evidence.publishes.get(stream, []) if p.outcome is Outcome.OK and not p.duplicate}
     return [
         format_violation(
-            read.completed, read, expected=f"the value of {acked[read.seq]}", actual=f"it found {read.value}"
+            read.effective_by, read, expected=f"the value of {acked[read.seq]}", actual=f"it found {read.value}"
         )
         for read in reads
         if read.value and read.seq in acked and read.value != acked[read.seq].value
@@ -137,7 +139,7 @@ def _find_wrong_values(evidence: Evidence, stream: str, reads: list[Read]) -> li
 
 def _last_acked_publish(written: list[Publish], until: Nanos) -> Publish | None:
     """Return the publish with the highest sequence that was acknowledged before ``until``."""
-    return max((publish for publish in written if publish.completed < until), key=_publish_seq, default=None)
+    return max((publish for publish in written if publish.effective_by < until), key=_publish_seq, default=None)
 
 
 def _publish_seq(publish: Publish) -> Seq:
@@ -146,10 +148,10 @@ def _publish_seq(publish: Publish) -> Seq:
 
 def _last_sole_leader_time(evidence: Evidence, stream: str, led: list[Marked], read: Read) -> Nanos:
     """Return the latest time at which the server that served a read was certainly the only leader."""
-    if not had_stale_leader(evidence, stream, read.invoked, read.completed):
+    if not had_stale_leader(evidence, stream, read.invoked, read.effective_by):
         return read.invoked
     leading = [
-        mark for mark in led if mark.at <= read.completed and _believes_it_is_leader(evidence, mark, read.invoked)
+        mark for mark in led if mark.at <= read.effective_by and _believes_it_is_leader(evidence, mark, read.invoked)
     ]
     return min(_next_election_time(led, mark) for mark in leading)
 

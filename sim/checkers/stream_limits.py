@@ -97,7 +97,7 @@ def _find_messages_past_max_age(evidence: Evidence) -> list[Finding]:
         acked = {p.seq: p for p in evidence.publishes.get(stream, []) if p.outcome is Outcome.OK and not p.duplicate}
         for node in nodes if election_deadline(evidence) + late < evidence.ended_at else []:
             old = [acked[seq] for seq, _ in node.messages if seq in acked]
-            old = [publish for publish in old if publish.completed + max(ages) + late < node.at]
+            old = [publish for publish in old if publish.effective_by + max(ages) + late < node.at]
             if old:
                 expected = f"the message to expire after the max_age of {stream}, which is {seconds(max(ages))}"
                 findings.append(
@@ -228,7 +228,7 @@ def _check_purge_keep(evidence: Evidence, node: Observed, purge: Request) -> lis
     before = {
         publish.seq
         for publish in evidence.publishes.get(node.stream, [])
-        if publish.outcome is Outcome.OK and publish.completed < purge.invoked and not publish.duplicate
+        if publish.outcome is Outcome.OK and publish.effective_by < purge.invoked and not publish.duplicate
         if not subject or (publish.subject and matches(subject, publish.subject.encode()))
     }
     left = [value for seq, value in node.messages if seq in before]
@@ -271,12 +271,12 @@ class Confirmed:
     def find_removal_of(self, publish: Publish) -> Request | None:
         """Return a delete or purge of the message that was sent after the publish was acknowledged, or None."""
         deleted = self._deletes.get(publish.seq)
-        if deleted is not None and deleted.invoked > publish.completed:
+        if deleted is not None and deleted.invoked > publish.effective_by:
             return deleted
         for subject, purges in self._purges.items():
             if subject and not matches(subject.encode(), publish.subject.encode()):
                 continue
-            at = bisect_right(purges, publish.completed, key=_invocation_time)
+            at = bisect_right(purges, publish.effective_by, key=_invocation_time)
             if at < len(purges) and publish.seq < _first_unpurged_seq(purges[at]):
                 return purges[at]
         return None

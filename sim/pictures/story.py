@@ -219,9 +219,9 @@ def _describe_fault_period(
         publish
         for publishes in evidence.publishes.values()
         for publish in publishes
-        if begin <= publish.ended and publish.invoked < min(until, end + _RECOVERY_NS)
+        if begin <= publish.waited_until and publish.invoked < min(until, end + _RECOVERY_NS)
     ]
-    waits = [publish.completed - publish.invoked for publish in met if publish.outcome is Outcome.OK]
+    waits = [publish.effective_by - publish.invoked for publish in met if publish.outcome is Outcome.OK]
     unanswered = sum(publish.outcome is Outcome.UNKNOWN for publish in met)
     long = [wait for wait in waits if wait > _LONG_NS]
     if long:
@@ -299,7 +299,7 @@ def _summarize_publish_outcomes(evidence: Evidence, plan: Plan | None) -> str:
     )
     parts = [f"{stored:,} {kept}"] if stored else []
     parts += [f"{became[fate]:,} {_outcome_label(fate, became[fate])}" for fate in _OUTCOMES_SHOWN if became[fate]]
-    times = [p.completed - p.invoked for ps in evidence.publishes.values() for p in ps if p.outcome is Outcome.OK]
+    times = [p.effective_by - p.invoked for ps in evidence.publishes.values() for p in ps if p.outcome is Outcome.OK]
     slowest = f" The slowest acknowledgement took {_format_duration(max(times))}." if times else ""
     return f"{format_count(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_describe_deliveries(evidence)}"
 

@@ -158,7 +158,7 @@ def _format_latency_tick(milliseconds: float, _position: int) -> str:
 
 
 def _latency_ms(publish: Publish) -> float:
-    return max((publish.completed - publish.invoked) / MILLISECOND, 0.01)
+    return max((publish.effective_by - publish.invoked) / MILLISECOND, 0.01)
 
 
 def _draw_message_counts(axes: Axes, evidence: Evidence) -> None:
@@ -168,7 +168,7 @@ def _draw_message_counts(axes: Axes, evidence: Evidence) -> None:
         for each in publishes:
             if each.outcome is Outcome.OK:
                 key = stream, each.seq, each.message_id or each.value
-                first_acks[key] = min(each.completed, first_acks.get(key, each.completed))
+                first_acks[key] = min(each.effective_by, first_acks.get(key, each.effective_by))
     acked = sorted(first_acks.values())
     _draw_cumulative_count(axes, acked, "acknowledged", OK)
     for consumer in evidence.consumers:

@@ -51,7 +51,7 @@ def _find_overtaken_deletes(evidence: Evidence) -> dict[int, Requested]:
             deletes[request.record.target] = request
         else:
             delete = deletes.pop(request.record.target, None)
-            if delete and delete.completed > request.invoked and _has_restarted_sequences(evidence, request):
+            if delete and delete.effective_by > request.invoked and _has_restarted_sequences(evidence, request):
                 overtaken[request.record.operation] = delete.record
     return overtaken
 
@@ -59,5 +59,5 @@ def _find_overtaken_deletes(evidence: Evidence) -> dict[int, Requested]:
 def _has_restarted_sequences(evidence: Evidence, create: Request) -> bool:
     """Return whether ``create`` made a new stream. The request also succeeds if the old stream still exists."""
     stored = [each for each in evidence.publishes.get(create.record.target, []) if each.seq and not each.duplicate]
-    highest = max((each.seq for each in stored if each.completed <= create.invoked), default=1)
+    highest = max((each.seq for each in stored if each.effective_by <= create.invoked), default=1)
     return any(each.seq <= highest for each in stored if each.invoked > create.invoked)

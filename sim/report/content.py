@@ -197,7 +197,7 @@ def _build_publish_rows(evidence: Evidence, names: _Words, texts: _Words) -> lis
     rows: list[Row] = []
     for stream, publishes in evidence.publishes.items():
         for publish, fate in zip(publishes, publish_outcomes(evidence, stream), strict=True):
-            ended = publish.completed if publish.completed < NEVER else -1
+            ended = publish.effective_by if publish.effective_by < NEVER else -1
             reported = publish.seq, publish.attempts, texts.intern_text(publish.value)
             rows.append((names.intern_text(publish.client), publish.invoked, ended, indexes[fate], *reported))
     return sorted(rows, key=lambda row: row[1])

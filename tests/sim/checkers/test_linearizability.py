@@ -21,7 +21,7 @@ def explained(publishes: list[Publish]) -> bool:
     def search(model: Model, left: tuple[int, ...]) -> bool:
         if all(publishes[i].outcome is Outcome.UNKNOWN for i in left):
             return True
-        first_end = min(publishes[i].completed for i in left)
+        first_end = min(publishes[i].effective_by for i in left)
         return any(
             search(after, tuple(j for j in left if j != i))
             for i in left
@@ -59,7 +59,7 @@ def publishes(draw: st.DrawFn) -> list[Publish]:
         publish = Publish("p", message_id, invoked, message_id)
         if draw(st.integers(0, 3)):
             publish.outcome = Outcome.OK
-            publish.completed = invoked + draw(st.integers(0, 6))
+            publish.effective_by = invoked + draw(st.integers(0, 6))
             publish.seq = sequence_of[message_id]
             publish.duplicate = message_id in fresh or draw(st.booleans())
             if not publish.duplicate:
@@ -80,4 +80,4 @@ def test_fast_checker_agrees_with_brute_force_search(history: list[Publish]) -> 
 
 def test_unfinished_publish_has_no_completion_time() -> None:
     """A publish whose end was never seen puts no constraint on later operations."""
-    assert Publish("p", "v", 0).completed == NEVER
+    assert Publish("p", "v", 0).effective_by == NEVER

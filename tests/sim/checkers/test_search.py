@@ -18,7 +18,7 @@ SPANS = st.tuples(st.integers(0, 14), st.integers(0, 6)).map(lambda pair: (pair[
 def put(seq: int, span: Span, expects: int | None = None) -> Publish:
     """An acknowledged publish on the one key."""
     publish = Publish("p", f"v{seq}", span[0], subject="k")
-    publish.outcome, publish.completed, publish.seq, publish.expects = Outcome.OK, span[1], seq, expects
+    publish.outcome, publish.effective_by, publish.seq, publish.expects = Outcome.OK, span[1], seq, expects
     return publish
 
 
@@ -51,8 +51,8 @@ def test_kv_checkers_agree_with_the_linearizability_search(
     if len(writes) > 2 and writes[1].expects is not None:
         writes[1].expects = 0  # a condition that was not met
     reads = [got(min(seq, len(writes)), span) for seq, span in gets]
-    operations = [write(p.value, p.value, (p.invoked, p.completed), p.seq, p.expects) for p in writes]
-    operations += [read(f"get{n}", (r.invoked, r.completed), (r.seq, r.value)) for n, r in enumerate(reads)]
+    operations = [write(p.value, p.value, (p.invoked, p.effective_by), p.seq, p.expects) for p in writes]
+    operations += [read(f"get{n}", (r.invoked, r.effective_by), (r.seq, r.value)) for n, r in enumerate(reads)]
 
     explained = linearization(operations, (ABSENT, "")) is not None
     event(f"linearizable: {explained}")
@@ -71,8 +71,8 @@ def test_stream_checker_agrees_with_the_linearizability_search(
     """The checker accepts appends and reads of single messages exactly when some order explains them."""
     writes = [put(seq, span) for seq, span in enumerate(spans, start=1)]
     reads = [got(seq if found else 0, span, asked=seq) for seq, found, span in gets if seq <= len(writes)]
-    operations = [append(p.value, p.value, (p.invoked, p.completed), p.seq) for p in writes]
-    operations += [fetch(f"get{n}", (r.invoked, r.completed), r.record.seq, r.value) for n, r in enumerate(reads)]
+    operations = [append(p.value, p.value, (p.invoked, p.effective_by), p.seq) for p in writes]
+    operations += [fetch(f"get{n}", (r.invoked, r.effective_by), r.record.seq, r.value) for n, r in enumerate(reads)]
 
     explained = linearization(operations, ()) is not None
     event(f"linearizable: {explained}")

@@ -1,0 +1,1 @@
+"""Tests of the Python API for experiments, and of its figures."""
