@@ -59,7 +59,7 @@ those sources describe only a bug's effect, its cause is inferred. The profiles 
 def row(reproduction: Reproduction) -> str:
     """Return the table row for one reproduced bug."""
     finding = reproduction.finding
-    number, release = finding.link.rpartition("/")[2], finding.profile.name.removeprefix("nats-")
+    number, release = finding.link.rpartition("/")[2], finding.profile.release
     newest = "same" if reproduction.is_open else "fixed"
     cells = finding.name, f"[#{number}]({finding.link})", release, newest, finding.story, reproduction.evidence
     return f"| {' | '.join(cells)} |\n"

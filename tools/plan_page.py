@@ -69,6 +69,7 @@ On the command line, `--seeds` is at most {SEEDS_MAX:,}, `--jobs` at most {JOBS_
 | --- | --- |
 """
 _COMMON: Final = ("at_ms", "lasting_ms")
+_ONLY_IN_OLD_PLANS: Final = ("profile",)
 
 
 def update_generated_block(text: str) -> str:
@@ -118,7 +119,8 @@ def _format_range(kind: inspect.Type) -> str:
 
 
 def _format_class_row(kind: type[msgspec.Struct], common: tuple[str, ...]) -> str:
-    fields = [_format_field(field) for field in msgspec.structs.fields(kind) if field.name not in common]
+    hidden = (*common, *_ONLY_IN_OLD_PLANS)
+    fields = [_format_field(field) for field in msgspec.structs.fields(kind) if field.name not in hidden]
     explained = _field_docstrings(kind)
     for choices in (field.type for field in msgspec.structs.fields(kind) if _is_enum(field.type)):
         explained |= {vars(choices)[name].value: said for name, said in _field_docstrings(choices).items()}

@@ -16,12 +16,12 @@ from refjs.conform.language.limits import MAX_JOBS
 from refjs.conform.language.vector import VectorError
 from refjs.conform.levels import Level
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.releases import resolve_to_patch_release
 from refjs.conform.running.run import LinkFactory, Report, run, with_deviations_as_failures
 from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.running.survey import Survey, run_basic_vectors
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.profile import profile as profile_of_release
+from refjs.support.release_names import find_measured_release
 
 IN_PROCESS: Final = "in-process"
 """The special URL that selects an in-process refjs broker, which uses no sockets and runs in virtual time."""
@@ -147,7 +147,7 @@ def open_target_server(url: str | None, start: str | None) -> Iterator[tuple[Lin
 
 def _parse_release(text: str) -> str:
     try:
-        return resolve_to_patch_release(text)
+        return find_measured_release(text)
     except ValueError as error:
         raise VectorError(f"{error}.") from error
 

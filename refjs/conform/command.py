@@ -46,7 +46,6 @@ from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
 from refjs.conform.language.limits import MAX_JOBS
 from refjs.conform.language.vector import VectorError
 from refjs.conform.levels import Level, level_of_vector
-from refjs.conform.releases import resolve_to_patch_release
 from refjs.conform.reports import baseline, failures, generated, report
 from refjs.conform.reports.as_vector import stable_vector_id
 from refjs.conform.reports.baseline import BaselineError
@@ -72,6 +71,7 @@ from refjs.support.durations import parse_duration_with_days
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.internal_error import InternalError, catch_and_record_errors
+from refjs.support.release_names import find_measured_release
 from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.vocabulary import STANDARD_OUTPUT, Options, make_count_parser, write_json
 from refjs.support.wording import format_count
@@ -433,7 +433,7 @@ def _detect_release_and_levels(args: argparse.Namespace, excused: Mapping[str, s
 
 def _parse_release(text: str) -> Profile:
     try:
-        return profile_of_release(resolve_to_patch_release(text))
+        return profile_of_release(find_measured_release(text))
     except ValueError as error:
         raise UsageError(f"{error}.") from error
 

@@ -14,8 +14,6 @@ from pathlib import Path
 from typing import Final
 
 from refjs.core.types.profile import DEFAULT, RELEASES
-from refjs.support.release_names import find_release
-from refjs.support.release_names import resolve_to_patch_release as resolve_to_patch_release  # noqa: PLC0414 - public
 
 RECORD: Final = Path(__file__).with_name("releases.json")
 _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")
@@ -31,10 +29,10 @@ def reference_release_for(version: str) -> str:
     if version in RELEASES:
         return version
     parts = _RELEASE.fullmatch(version)
-    newest = None if parts is None else find_release(parts[1])
-    if parts is None or newest is None or int(parts[2]) < int(newest.rpartition(".")[2]):
+    line = [each for each in RELEASES if parts is not None and each.startswith(f"{parts[1]}.")]
+    if parts is None or not line or int(parts[2]) < int(line[-1].rpartition(".")[2]):
         return DEFAULT.release
-    return newest
+    return line[-1]
 
 
 def known(vector: str) -> tuple[str, ...]:

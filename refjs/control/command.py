@@ -11,13 +11,12 @@ import sys
 from typing import Any, Final
 
 from refjs.control.client import read_snapshot_file, write_snapshot_file
-from refjs.control.fields import BYTES, CONFIG, FLAG, TEXTS, ControlError, Field, Json
+from refjs.control.fields import BYTES, CONFIG, FLAG, RELEASE, TEXTS, ControlError, Field, Json
 from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
 from refjs.control.remote import Remote
 from refjs.core.types.quoting import escape_unprintable
 from refjs.support import vocabulary
 from refjs.support.help_text import add_command, group_commands
-from refjs.support.release_names import find_release
 
 OK: Final = 0
 REFUSED: Final = 1
@@ -89,12 +88,6 @@ def _add_common_options(parser: argparse.ArgumentParser) -> None:
     vocabulary.add_json_option(parser, "print the reply as JSON", default=unset)
 
 
-def _name_test_server_profile(release: str) -> str:
-    """Return the control API's name for a release. The server refuses a release that it does not have."""
-    number = find_release(release)
-    return release if number is None else f"nats-{number.rpartition('.')[0]}"
-
-
 def _add_field_argument(parser: argparse.ArgumentParser, field: Field) -> None:
     text = field.help + (f" ({', '.join(field.kind.schema['enum'])})" if "enum" in field.kind.schema else "")
     if field.default not in (None, False):
@@ -104,11 +97,8 @@ def _add_field_argument(parser: argparse.ArgumentParser, field: Field) -> None:
         settings = {"help": "the file to read", "metavar": "file"}
     if field.kind is CONFIG:
         settings = {"help": "a configuration file with accounts, users and limits", "metavar": "FILE"}
-    if field.name == "profile":
-        about = (
-            "2.15 switches off all guarantees of refjs; test servers have only that release and safe (default: safe)"
-        )
-        vocabulary.add_release_option(parser, about, dest="profile", parse=_name_test_server_profile)
+    if field.kind is RELEASE:
+        vocabulary.add_release_option(parser, text)
     elif field.positional:
         many = "*" if field.kind is TEXTS else "?"
         parser.add_argument(field.name, nargs=None if field.required else many, **settings)

@@ -14,6 +14,7 @@ from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import Nanos
 from refjs.support.durations import parse_duration_with_days
+from refjs.support.release_names import RELEASE_VALUES, parse_release
 from refjs.support.wording import truncate_for_quote
 
 Json = dict[str, Any]
@@ -79,10 +80,12 @@ class Field:
     required: bool = False
     positional: bool = False
     """Whether the command line and the Python method accept the value without its name."""
+    former_name: str = ""
+    """The name under which the manual of 0.5.0 shows this field."""
 
     def parse_from_request(self, request: Mapping[str, Any]) -> Any:  # noqa: ANN401 - the type depends on ``kind``
         """Return the parsed value of this field in ``request``, or None if the field has no value and no default."""
-        value = request.get(self.name)
+        value = request.get(self.name, request.get(self.former_name))
         value = self.default if value is None else value
         if value is None:
             if self.required:
@@ -101,7 +104,7 @@ def parse_fields(operation: str, fields: Sequence[Field], request: Mapping[str, 
     """Return the value of each field. Raise ``ControlError`` if one is invalid, or if the request has another."""
     names = [each.name for each in fields]
     for key in request:
-        if key not in names:
+        if key not in names and not (key and any(key == each.former_name for each in fields)):
             raise ControlError(str(unknown_name_error(f"{operation} field", key, names)))
     return {each.name: each.parse_from_request(request) for each in fields}
 
@@ -153,6 +156,13 @@ def _parse_text_list(value: object) -> list[str] | None:
     return values if values and all(_parse_text(each) is not None for each in values) else None
 
 
+def _parse_release(value: object) -> str | None:
+    try:
+        return parse_release(value)
+    except ValueError:
+        return None
+
+
 def _parse_base64(value: object) -> bytes | None:
     try:
         return base64.b64decode(value, validate=True) if isinstance(value, str) else None
@@ -191,6 +201,7 @@ CONFIG: Final = Kind(
     lambda value: _parse_text(value, _CONFIG_MAX),
 )
 TEXTS: Final = Kind("a list of names", {"type": ["array", "string"], "items": _STRING, "minItems": 1}, _parse_text_list)
+RELEASE: Final = Kind(f"a string with {RELEASE_VALUES}", _STRING, _parse_release)
 SUBJECT: Final = Kind("a subject, which may contain the wildcards * and >", _STRING, _parse_subject_filter)
 FLAG: Final = Kind("true or false", {"type": "boolean"}, lambda value: value if isinstance(value, bool) else None)
 CHANCE: Final = Kind(

@@ -25,6 +25,7 @@ from refjs.control.fields import (
     DURATION,
     FLAG,
     MOMENT,
+    RELEASE,
     SUBJECT,
     TEXT,
     TEXTS,
@@ -180,12 +181,7 @@ _SERVERS: Final = (
             ),
             Field("sync_always", FLAG, "set `sync_interval: always`, which overrides `synced-acks`", default=False),
             Field("config", CONFIG, "accounts, users and limits, in the format of a configuration file"),
-            Field(
-                "profile",
-                make_enum_field_type("safe", "nats-2.15"),
-                "nats-2.15 switches off all guarantees of refjs",
-                "safe",
-            ),
+            Field("release", RELEASE, "the server to behave like", "refjs", former_name="profile"),
             Field("without", TEXTS, f"the guarantees to switch off: {', '.join(Guarantee)}"),
             Field(
                 "idle_timeout", DURATION, "delete the server after this real time without use (default: 1h; 0: never)"

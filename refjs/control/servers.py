@@ -11,6 +11,7 @@ from refjs.control.server_config import apply_config
 from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Nanos
+from refjs.support.release_names import REFJS
 
 if TYPE_CHECKING:
     from refjs.control.hub import Hub
@@ -60,7 +61,7 @@ async def create(  # noqa: PLR0913 - one argument per request field
     seed: int | None,
     sync_always: bool,
     config: str | None,
-    profile: str,
+    release: str,
     without: list[str] | None,
     idle_timeout: Nanos | None,
 ) -> Json:
@@ -75,7 +76,7 @@ async def create(  # noqa: PLR0913 - one argument per request field
         raise unknown_name_error("guarantee", name, Guarantee)
     options = hub.server.options if config is None else apply_config(hub.server.options, config)
     created = await hub.open_sandbox(size, clock, seed=seed, sync_always=sync_always, base=options)
-    created.without += [each for each in Guarantee if each in names or profile != "safe"]
+    created.without += [each for each in Guarantee if each in names or release != REFJS]
     hub.delete_sandbox_when_idle(created, hub.idle_timeout if idle_timeout is None else idle_timeout)
     try:
         if saved is None:

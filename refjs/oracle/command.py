@@ -12,7 +12,7 @@ from refjs.oracle.asked_server import AskedServer
 from refjs.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
 from refjs.support import vocabulary
 from refjs.support.help_text import SubParsers, format_exit_codes
-from refjs.support.release_names import find_release
+from refjs.support.release_names import find_measured_release
 
 _OK: Final = 0
 _WRONG_USAGE: Final = 2
@@ -101,7 +101,7 @@ def add_parser(subparsers: SubParsers) -> None:
 def run(args: argparse.Namespace) -> int:
     """Respond to oracle requests until stdin is closed."""
     try:
-        oracle = Oracle(profile(find_release(args.release) or args.release))
+        oracle = Oracle(profile(find_measured_release(args.release)))
     except ValueError as error:
         sys.stderr.write(f"refjs oracle: there is {error}\n")
         return _WRONG_USAGE

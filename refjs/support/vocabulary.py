@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from refjs.core.types.units import HOUR, SECOND
 from refjs.support.durations import parse_duration_with_days
-from refjs.support.release_names import strip_release_prefix
+from refjs.support.release_names import RELEASE_VALUES, parse_release
 
 type Options = "argparse._ActionsContainer"  # noqa: SLF001 - the base of parsers and groups has no public name
 
@@ -69,19 +69,21 @@ def add_start_option(options: Options, text: str) -> None:
     options.add_argument("--start", dest="start", metavar="COMMAND", help=text)
 
 
-def add_release_option(
-    options: Options,
-    text: str,
-    *,
-    dest: str = "release",
-    parse: Callable[[str], object] = str,
-) -> None:
-    """Add ``--release``. ``parse`` gets the name without a prefix, so ``nats-2.12.1`` arrives as ``2.12.1``."""
+def add_release_option(options: Options, text: str) -> None:
+    """Add ``--release``, whose value is ``refjs`` or a full release number."""
+    options.add_argument("--release", action=_Release, metavar="RELEASE", help=f"{text}: {RELEASE_VALUES}")
 
-    def parse_release(word: str) -> object:
-        return parse(strip_release_prefix(word))
 
-    options.add_argument("--release", dest=dest, type=parse_release, metavar="RELEASE", help=text)
+class _Release(argparse.Action):
+    """Stores the parsed release. The error lists the valid values, so it needs no usage text."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, _flag: str | None = None
+    ) -> None:
+        try:
+            namespace.release = parse_release(values)
+        except ValueError as error:
+            parser.exit(2, f"{parser.prog}: {error}\n")
 
 
 def add_json_option(options: Options, text: str, **settings: Any) -> None:  # noqa: ANN401 - those of argparse

@@ -47,7 +47,7 @@ def run_app(args: Namespace) -> int:
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before the search, not after it
     args.seeds = args.seeds or (_SEEDS if args.budget is None else None)
-    setup, seeds = parse_setup(args.profile, args.without), range(args.seed, args.seed + (args.seeds or INT64_MAX))
+    setup, seeds = parse_setup(args.release, args.without), range(args.seed, args.seed + (args.seeds or INT64_MAX))
     if args.exec is None:
         return _simulate_application(args, setup, seeds)
     return int(args.search_command(args, list_disabled_guarantees(setup), seeds))
@@ -109,7 +109,7 @@ def _report_failure(args: Namespace, verdict: Verdict, setup: Setup, seed: int, 
         lines.append("This error is not a failed assertion. To search past such errors, add --only-assertions.")
     again = ["refjs", "sim", "app", failing.scenario, "--seed", str(seed), "--seeds", "1", "--verbose"]
     options = {
-        "--release": args.profile and args.profile.number,
+        "--release": args.release,
         "--without": ",".join(setup.without),
         "--stop-after": args.stop_after,
         "--stall-after": args.stall_after,

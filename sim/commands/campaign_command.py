@@ -27,10 +27,9 @@ from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import complete, with_profile
+from sim.scenarios.scenario import complete, with_release
 from sim.search.campaigns.results import Results, Row
 from sim.search.campaigns.runner import campaign
-from sim.world.releases import Release
 
 SEEDS: Final = 100
 """The default number of runs in a campaign."""
@@ -69,7 +68,7 @@ def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
         raise BadPlanError("specify a scenario, or a plan that names one; `refjs sim list` shows the scenarios")
     scenario = scenario_named(args.scenario)
     if plan is not None:
-        print_ignored_settings(scenario, with_profile(complete(scenario, args.seed, plan), args.profile))
+        print_ignored_settings(scenario, with_release(complete(scenario, args.seed, plan), args.release))
     return plan
 
 
@@ -118,7 +117,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, results: Results | None, tall
     seeds = range(args.seed, args.seed + (args.seeds or _UNLIMITED))
     if results:
         results.check_seeds_storable(seeds)
-    known = results.find_completed_runs(args.scenario, seeds, args.profile, plan) if results else {}
+    known = results.find_completed_runs(args.scenario, seeds, args.release, plan) if results else {}
     if known:
         of_all = f" of {args.seeds:,}" if args.seeds else ""
         print(escape_control_chars(f"Resuming: {len(known):,}{of_all} runs are already in {args.out}"), file=sys.stderr)
@@ -129,7 +128,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, results: Results | None, tall
     if tally.should_stop():
         return
     missing = (seed for seed in seeds if seed not in known)
-    runs = campaign(args.scenario, missing, profile=args.profile, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
+    runs = campaign(args.scenario, missing, release=args.release, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
     with results or nullcontext(), closing(runs):
         for row in runs:
             with defer_signals():  # The file and the count of saved runs must agree.
@@ -159,15 +158,15 @@ def _save_and_format_resume_hint(args: Namespace, rows: list[Row]) -> str:
     words = ["refjs", "sim", "campaign", args.scenario, *(["--seeds", str(args.seeds)] if args.seeds else [])]
     words += ["--seed", str(args.seed), *(["--until-failure"] if args.until_failure else [])]
     words += [] if args.budget is None else ["--budget", f"{args.budget:.10g}s"]
-    words += _release_arguments(args.profile)
+    words += _release_arguments(args.release)
     words += ["--plan", str(args.plan)] if args.plan else []
     words += ["--scheduler", args.scheduler] if args.scheduler else []
     return f"Interrupted; {format_count(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
 
 
-def _release_arguments(profile: Release | None) -> list[str]:
+def _release_arguments(release: str | None) -> list[str]:
     """Return the command-line arguments that make the servers imitate a release."""
-    return ["--release", profile.number] if profile else []
+    return ["--release", release] if release else []
 
 
 def _describe_row(row: Row) -> str:
@@ -198,7 +197,7 @@ def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: flo
 
 def _format_shrink_or_save_hint(row: Row, plan: Path | None) -> str:
     """Return a message with the command that shrinks a failing run, or that saves the run if its plan was fixed."""
-    words = [row.scenario, "--seed", str(row.seed), *_release_arguments(row.profile)]
+    words = [row.scenario, "--seed", str(row.seed), *_release_arguments(row.release)]
     if plan is None:
         return f"To minimise the first failure: refjs sim shrink {shlex.join(words)} --out small.yaml"
     words += ["--plan", str(plan)]

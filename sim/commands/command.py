@@ -5,7 +5,6 @@ This module defines the options, the help and the exit codes of every subcommand
 
 from __future__ import annotations
 
-import argparse
 import json
 import sys
 from argparse import ArgumentParser, Namespace
@@ -17,27 +16,22 @@ from typing import Final
 from rich.table import Table
 
 from refjs.core.types.guarantee import Guarantee
-from refjs.core.types.profile import RELEASES
 from refjs.support import vocabulary
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command, group_commands
 from refjs.support.internal_error import InternalError
-from refjs.support.release_names import find_release
+from refjs.support.release_names import NEWEST
 from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.vocabulary import Options, make_count_parser
-from refjs.support.wording import join_with_and
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
-from sim.world.releases import Release
 
 SEEDS_MAX: Final = 10_000_000
 JOBS_MAX: Final = 1_024
 _WHICH: Final = "a name from `refjs sim list`, or your own scenario as FILE.py:NAME"
 _JOBS: Final = f"number of worker processes (default: one per core; at most {JOBS_MAX:,})"
-_RELEASES: Final = {each.number: each for each in reversed(Release) if each is not Release.SAFE}
-"""The nats-server releases that the simulator has, by number, with the oldest first."""
 _TASKS: Final = {
     "test an application or a configuration": ("app", "whatif"),
     "watch a failure": ("list", "run", "gallery"),
@@ -198,7 +192,7 @@ def _add_whatif_command(commands: SubParsers) -> None:
     cluster.add_argument("--servers", type=make_count_parser(9), metavar="N", help=size)
     length = "the length of an outage (default: 20; at most 600)"
     cluster.add_argument("--down", type=make_count_parser(600), metavar="SECONDS", help=length)
-    _add_release_option(cluster, "the nats-server release to model (default: 2.15)")
+    _add_release_option(cluster, f"the server to model (default: {NEWEST})")
     add = parser.add_argument_group("the workload").add_argument
     rate = "messages per second (default: 3; at most 100); the running time grows with the rate"
     add("--rate", type=make_count_parser(100), metavar="N", help=rate)
@@ -421,21 +415,7 @@ def _add_verbose_option(options: Options) -> None:
 
 
 def _add_release_option(options: Options, does: str = "") -> None:
-    does = does or "make the servers imitate this nats-server release, or `safe` for refjs itself"
-    text = f"{does}; the simulator has {join_with_and(_RELEASES)}, and a line such as 2.12 selects the last of these"
-    vocabulary.add_release_option(options, text, dest="profile", parse=_parse_release)
-
-
-def _parse_release(text: str) -> Release:
-    if text == Release.SAFE:
-        return Release.SAFE
-    line = text.rpartition(".")[0]
-    number = line if text in RELEASES and line in _RELEASES else find_release(text, tuple(_RELEASES))
-    if number is None:
-        raise argparse.ArgumentTypeError(
-            f"the simulator has only the releases {join_with_and(_RELEASES)} (and `safe`, which is refjs), not {text!r}"
-        )
-    return _RELEASES[number]
+    vocabulary.add_release_option(options, does or "the server to imitate (default: the scenario's, usually refjs)")
 
 
 def _list_scenarios(args: Namespace) -> int:

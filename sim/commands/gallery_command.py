@@ -64,7 +64,7 @@ def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
     for shown in reproductions:
         finding = shown.finding
         found = finding.property_id if shown.evidence else "nothing"
-        release = finding.profile.name.removeprefix("nats-")
+        release = finding.profile.release
         safe = shown.safe.result.kind.value
         newest = "same" if shown.is_open else "fixed"
         table.add_row(finding.name, release, finding.property_id, found, newest, safe, AS_EXPECTED[shown.as_expected])
@@ -83,8 +83,8 @@ def _reproduction_to_json(shown: Reproduction) -> str:
     record = {
         "finding": finding.name,
         "link": finding.link,
-        "profile": finding.profile.name,
-        "expected": {"profile": finding.property_id, "safe": "ok"},
+        "release": finding.profile.release,
+        "expected": {"release": finding.property_id, "safe": "ok"},
         "evidence": shown.evidence,
         "open": shown.is_open,
         "safe": shown.safe.result.kind,

@@ -35,7 +35,7 @@ from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, parse_p
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.registry import SCENARIOS, scenario_named
 from sim.scenarios.run_checks import check_run
-from sim.scenarios.scenario import Run, generate_plan, promised, run, with_profile
+from sim.scenarios.scenario import Run, generate_plan, promised, run, with_release
 from sim.search.shrinking import Progress as Shrunk
 from sim.search.shrinking import plan_size, shrink
 
@@ -197,12 +197,12 @@ def shrink_plan(args: Namespace) -> int:
 def _run_scenario_or_saved_plan(args: Namespace) -> Run:
     if args.what in SCENARIOS or file_part_of_name(args.what) is not None:
         scenario = scenario_named(args.what)
-        return run(scenario, args.seed, generate_plan(scenario, args.seed, args.profile))
+        return run(scenario, args.seed, generate_plan(scenario, args.seed, args.release))
     path = Path(args.what)
     if not path.exists():
         there = ", ".join(SCENARIOS)
         raise BadPlanError(f"{args.what!r} is neither a file nor a scenario; the scenarios are {there}")
-    return run_plan(with_profile(_require_replayable_plan(read_plan_or_history(path), path), args.profile))
+    return run_plan(with_release(_require_replayable_plan(read_plan_or_history(path), path), args.release))
 
 
 def _require_replayable_plan(kept: Kept, path: Path) -> Plan:

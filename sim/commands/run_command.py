@@ -29,7 +29,7 @@ from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_profile
+from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_release
 
 _PICTURES: Final = (".png", ".svg", ".pdf")
 _OUTPUTS: Final = ("save_plan", "history", "picture", "report")
@@ -54,7 +54,7 @@ def run_one(args: Namespace) -> int:
     for option in ("upgrade_to", "config", "keep"):
         if vars(args)[option] is not None:
             raise UsageError(f"--{option.replace('_', '-')} applies only to real servers; add --start")
-    plan = with_profile(plan, args.profile)
+    plan = with_release(plan, args.release)
     if args.plan:
         print_ignored_settings(scenario, plan)
     with Progress(f"simulating {scenario.name}") as progress:
@@ -95,7 +95,7 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
     from sim.real.report import build_reports  # noqa: PLC0415
     from sim.real.runner import run_real  # noqa: PLC0415
 
-    if args.profile is not None:
+    if args.release is not None:
         raise UsageError("--release applies only to simulated servers; choose the release with --start")
     with Progress(f"playing {scenario.name} against real servers for {plan.end_ms / 1000:.0f} s"):
         options = {"config": args.config, "keep": args.keep}

@@ -10,23 +10,21 @@ import msgspec
 
 from refjs.search.run import SearchRun
 from refjs.support.exit_codes import Exit
+from refjs.support.release_names import NEWEST
 from refjs.support.terminal import Progress, make_console
 from sim.plans.plan import Plan
 from sim.search.workers import open_workers
 from sim.whatif.failures import FAILURES, Failure
 from sim.whatif.inputs import read_stream_settings
-from sim.whatif.report import COMPARED_RELEASE, Report, Study
+from sim.whatif.report import Report, Study
 from sim.whatif.settings import BadSettingsError, Load
 from sim.whatif.text import describe_model_validity, print_model_and_workload, print_report, print_summary
 from sim.whatif.trials import run_seeded_case
-from sim.world.releases import Release
 
 
 def run_whatif(args: Namespace) -> int:
     """Simulate the failures for every stream in the files, and print the reports. A predicted loss is no error."""
-    release: Release = args.profile or COMPARED_RELEASE
-    if release is Release.SAFE:
-        raise BadSettingsError("--release selects the nats-server release; --json includes the figures for refjs")
+    release: str = args.release or NEWEST
     failures = _look_up_failures_by_name(args.failure)
     given = {
         "rate": args.rate,
@@ -60,7 +58,7 @@ def run_whatif(args: Namespace) -> int:
             if args.plans:
                 _save_plans(args.plans, settings.stream, plans)
     if args.json:
-        about = {"model": describe_model_validity(release), "profile": release, "seeds": args.seeds, "load": load}
+        about = {"model": describe_model_validity(release), "release": release, "seeds": args.seeds, "load": load}
         print(msgspec.json.encode(about | {"streams": reports}).decode())
         return Exit.PASSED
     console = make_console()

@@ -37,7 +37,6 @@ from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import MILLION, RETRANSMIT_NS, Network
-from sim.world.releases import Release
 from sim.world.server import ProcessState, Server
 from sim.world.settings import AccountSettings, Settings, TraceSettings
 from sim.world.setup import Setup, server_name
@@ -256,7 +255,7 @@ class JetStreamCluster(Served):
         leading = [node for node in nodes if node.group(META).raft.term == term and node.group(META).raft.leads()]
         return leading[0] if leading else None
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Make a server emulate a different server release."""
         self.profiles.install(self._machines[server].server.disk, release)
 

@@ -16,15 +16,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum, unique
-from functools import partial
+from functools import cache, partial
 from typing import Final, final
 
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.support.durations import Duration, nanoseconds
+from refjs.support.release_names import REFJS, ReleaseRange, parse_release
 from sim.world.disk import DiskBehaviour, SimDisk
-from sim.world.releases import Release
 from sim.world.settings import ServerSettings, Settings
 from sim.world.setup import Setup
 
@@ -79,7 +79,7 @@ class KnownBug(StrEnum):
 class Profile:
     """The behaviour of the servers in a Raft group. The defaults match ``refjs serve``."""
 
-    name: str = "safe"
+    release: str = REFJS
     rules: RaftRules = field(default_factory=partial(RaftRules, guard_empty_votes=True))
     disk_behaviour: DiskBehaviour = field(default_factory=DiskBehaviour)
     cautious: bool = True
@@ -104,67 +104,64 @@ class Profile:
     def adjust_options(self, options: ClusterOptions) -> None:
         """Make a server follow this profile. The Raft groups of nats-server do not notice a closed route."""
         options.rules, options.cautious = self.rules, self.cautious
-        options.fails_over_at_once = self.name == Release.SAFE
+        options.fails_over_at_once = self.release == REFJS
 
     def configured(self, sync_interval: Nanos | None) -> Profile:
         """Return the behaviour of this release with the setting ``sync_interval``, or with its default if that is None.
 
         refjs fsyncs every Raft entry before it acknowledges the entry, whatever the setting is.
         """
-        is_refjs = self.name == Release.SAFE and not self.disk_behaviour.sync_every_ns
+        is_refjs = self.release == REFJS and not self.disk_behaviour.sync_every_ns
         return self if sync_interval is None or is_refjs else self.syncing(sync_interval)
 
 
 SAFE: Final = Profile()
-NATS_2_15: Final = Profile(
-    "nats-2.15",
-    rules=RaftRules(
-        guard_empty_votes=True, ack_before_sync=True, vote_with_hole=True, truncate_committed=True
-    ),
-    disk_behaviour=DiskBehaviour(sync_every_ns=2 * MINUTE),
-    cautious=False,
-    known_bugs=frozenset({KnownBug.SKIP_HOLES}),
-)  # fmt: skip
-NATS_2_12_1: Final = replace(
-    NATS_2_15,
-    name="nats-2.12.1",
-    rules=replace(NATS_2_15.rules, hasty_changes=True),
-    known_bugs=NATS_2_15.known_bugs
-    | {
-        KnownBug.FORGET_SNAPSHOTS,
-        KnownBug.SKIP_AFTER_SNAPSHOT,
-        KnownBug.SKIP_CATCH_UP,
-        KnownBug.SYNC_DROPS_WRITES,
-        KnownBug.REPEAT_OLD_PROPOSALS,
-        KnownBug.RECALL_MEMBERS,
-    },
-)
-NATS_2_10_22: Final = replace(
-    NATS_2_12_1,
-    name="nats-2.10.22",
-    rules=replace(NATS_2_12_1.rules, guard_empty_votes=False),  # the guard was added in 2.12 (#7038)
-    known_bugs=NATS_2_12_1.known_bugs - {KnownBug.SYNC_DROPS_WRITES}
-    | {
-        KnownBug.SNAPSHOT_UNAPPLIED,
-        KnownBug.SPEAK_WHEN_DEPOSED,
-        KnownBug.KEEP_OLD_CATCH_UP,
-        KnownBug.REVERT_TERM,
-        KnownBug.PUSH_STATE,
-        KnownBug.DELETE_WHEN_STOPPED,
-        KnownBug.QUIT_CATCH_UP,
-        KnownBug.FORGET_DELIVERIES,
-    },
-)
-NATS_2_10_21: Final = replace(
-    NATS_2_10_22,
-    name="nats-2.10.21",
-    known_bugs=NATS_2_10_22.known_bugs | {KnownBug.ABANDON_CATCH_UP, KnownBug.KEEP_LAST_ENTRY},
-)
+"""The behaviour of refjs."""
 
-PROFILES: Final[Mapping[str, Profile]] = {
-    profile.name: profile for profile in (SAFE, NATS_2_15, NATS_2_12_1, NATS_2_10_22, NATS_2_10_21)
+AFFECTED_RELEASES: Final[Mapping[KnownBug, ReleaseRange]] = {
+    KnownBug.SKIP_HOLES: ReleaseRange(),
+    KnownBug.FORGET_SNAPSHOTS: ReleaseRange(("2.14.0",)),
+    KnownBug.SNAPSHOT_UNAPPLIED: ReleaseRange(("2.10.23",)),
+    KnownBug.SKIP_AFTER_SNAPSHOT: ReleaseRange(("2.12.12", "2.14.3")),
+    KnownBug.SKIP_CATCH_UP: ReleaseRange(("2.12.12", "2.14.3")),
+    KnownBug.SYNC_DROPS_WRITES: ReleaseRange(("2.12.3",), since="2.12.0"),
+    KnownBug.REPEAT_OLD_PROPOSALS: ReleaseRange(("2.14.4",)),
+    KnownBug.SPEAK_WHEN_DEPOSED: ReleaseRange(("2.11.10",)),
+    KnownBug.KEEP_OLD_CATCH_UP: ReleaseRange(("2.10.23",)),
+    KnownBug.REVERT_TERM: ReleaseRange(("2.10.23",)),
+    KnownBug.KEEP_LAST_ENTRY: ReleaseRange(("2.10.23",)),
+    KnownBug.QUIT_CATCH_UP: ReleaseRange(("2.10.26",)),
+    KnownBug.RECALL_MEMBERS: ReleaseRange(("2.11.12", "2.12.3")),
+    KnownBug.FORGET_DELIVERIES: ReleaseRange(("2.10.26",)),
+    KnownBug.PUSH_STATE: ReleaseRange(("2.10.23",)),
+    KnownBug.DELETE_WHEN_STOPPED: ReleaseRange(("2.10.23",)),
+    KnownBug.ABANDON_CATCH_UP: ReleaseRange(("2.10.22",)),
 }
-"""All profiles keyed by name, ordered from newest to oldest."""
+"""The releases with each bug. A range ends at the first tag of each line whose history contains the fix."""
+_TRUSTS_EMPTY_VOTERS: Final = ReleaseRange(("2.12.0",))  # #7038
+_CHANGES_MEMBERS_HASTILY: Final = ReleaseRange(("2.12.3",))  # #7565
+
+
+@cache
+def build_profile(release: str) -> Profile:
+    """Return the behaviour of a release, which ``parse_release`` reads. Raise ``ValueError`` if it is invalid."""
+    release = parse_release(release)
+    if release == REFJS:
+        return SAFE
+    rules = RaftRules(
+        guard_empty_votes=not _TRUSTS_EMPTY_VOTERS.includes(release),
+        hasty_changes=_CHANGES_MEMBERS_HASTILY.includes(release),
+        ack_before_sync=True,
+        vote_with_hole=True,
+        truncate_committed=True,
+    )
+    return Profile(
+        release,
+        rules=rules,
+        disk_behaviour=DiskBehaviour(sync_every_ns=2 * MINUTE),
+        cautious=False,
+        known_bugs=frozenset(bug for bug, affected in AFFECTED_RELEASES.items() if affected.includes(release)),
+    )
 
 
 @final
@@ -173,7 +170,7 @@ class ServerProfiles:
 
     def __init__(self, setup: Setup, default: Profile) -> None:
         """Start every server with the release that ``setup`` names, or with ``default`` if it names none."""
-        self._first = PROFILES[setup.profile] if setup.profile else default
+        self._first = build_profile(setup.release) if setup.release else default
         self._sync_interval = setup.sync_interval_ns
         self._initial = self._first.configured(self._sync_interval)
         self._releases: dict[str, Profile] = {}
@@ -183,9 +180,9 @@ class ServerProfiles:
     def __getitem__(self, server: str) -> Profile:
         return self._current.get(server, self._initial)
 
-    def install(self, disk: SimDisk, release: Release) -> None:
+    def install(self, disk: SimDisk, release: str) -> None:
         """Change the release of the server that owns ``disk``. The server keeps its ``sync_interval``."""
-        self._releases[disk.server] = PROFILES[release]
+        self._releases[disk.server] = build_profile(release)
         self._update_profile(disk)
 
     def configure(self, disk: SimDisk, settings: Settings) -> None:

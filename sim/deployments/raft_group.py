@@ -34,7 +34,6 @@ from sim.world.disk import SimDisk
 from sim.world.message_size import estimate_wire_size
 from sim.world.message_text import Frame, label_raft_message
 from sim.world.network import MILLION, Deliver, Network, Pipe
-from sim.world.releases import Release
 from sim.world.replica import (
     GROUP,
     Asked,
@@ -261,7 +260,7 @@ class RaftGroup:
         """Apply the ``sync_interval``, which is the only server setting of a Raft-only deployment."""
         self.profiles.configure(self.servers[server].disk, settings)
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Make a server emulate a different server release."""
         self.profiles.install(self.servers[server].disk, release)
 

@@ -29,7 +29,6 @@ from sim.plans.plan import BadPlanError
 from sim.world.clock import Clock
 from sim.world.disk import Fate, SimDisk
 from sim.world.network import Network
-from sim.world.releases import Release
 from sim.world.replica import GROUP
 from sim.world.server import Machine, Server
 from sim.world.settings import Settings
@@ -293,7 +292,7 @@ class RaftSteps:
     def configure(self, server: str, settings: Settings) -> None:
         """Do nothing, because a Raft-only deployment has no server settings."""
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Do nothing, because the plan's steps define how the servers behave."""
 
 

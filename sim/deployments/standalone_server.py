@@ -46,7 +46,6 @@ from sim.plans.plan import BadPlanError
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import MILLION, Network
-from sim.world.releases import Release
 from sim.world.server import Machine, ProcessState, Server
 from sim.world.settings import Settings, TraceSettings
 from sim.world.setup import Setup
@@ -248,7 +247,7 @@ class StandaloneServer(Served):
     def compare_replicas(self) -> None:
         self._machine.check_disk_recovery()
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""
         assert server == self._server.name
         self._profiles.install(self._server.disk, release)

@@ -7,12 +7,13 @@ from functools import partial
 from typing import final
 
 from refjs.core.types.units import MICROSECOND, Nanos
+from refjs.support.release_names import describe_release
 from refjs.support.wording import format_count, join_with_and
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis, Number, PositiveMillis
 from sim.world.disk import Fate
-from sim.world.releases import Release
+from sim.world.releases import settle_release
 from sim.world.server import ProcessState
 from sim.world.settings import AccountSettings, NewKey, ServerSettings
 
@@ -178,21 +179,28 @@ class RollingRestart(FaultBase, tag="rolling_restart", frozen=True):
 
 @final
 class Upgrade(FaultBase, tag="upgrade", frozen=True):
-    """The target servers are upgraded to the release ``profile`` one at a time, each with ``down_ms`` of downtime.
+    """The target servers are upgraded to ``release`` one at a time, each with ``down_ms`` of downtime.
 
     The upgrade is permanent. If only some servers are targeted, the cluster runs mixed versions for the rest of the
     run.
     """
 
     targets: Targets
-    profile: Release
+    release: str = ""
+    """Required: a nats-server release or line, such as ``2.12.8`` or ``2.14``, or ``refjs``."""
     down_ms: PositiveMillis = 1000
+    profile: str | None = None
+
+    def __post_init__(self) -> None:
+        settle_release(self, self.release, self.profile)
+        if not self.release:
+            raise ValueError("missing field `release`")
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
 
     def words(self) -> str:
-        return f"rolling upgrade of {join_with_and(self.targets)} to {self.profile}"
+        return f"rolling upgrade of {join_with_and(self.targets)} to {describe_release(self.release)}"
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = [host for target in self.targets for host in context.resolve([target])]
@@ -204,8 +212,8 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
 
     def _restart_with_new_release(self, context: FaultContext, host: Host) -> None:
         context.kill(host, self)
-        context.record_injected([host], f"becomes {self.profile}")
-        context.deployment.reinstall(host.name, self.profile)
+        context.record_injected([host], f"becomes {self.release}")
+        context.deployment.reinstall(host.name, self.release)
         context.after_ms(self.down_ms, partial(context.bring_back, [host], self))
 
 

@@ -23,7 +23,6 @@ from sim.world.clock import Clock
 from sim.world.disk import Fate, SimDisk
 from sim.world.disk_corruption import Files
 from sim.world.network import Network, Pair, both_ways
-from sim.world.releases import Release
 from sim.world.server import ProcessState
 from sim.world.settings import Settings
 from sim.world.setup import Weather
@@ -121,7 +120,7 @@ class Deployment(Protocol):
     def configure(self, server: str, settings: Settings) -> None:
         """Change a server's configuration. A running server applies the reloadable settings immediately."""
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Make a stopped server imitate another release from its next start."""
 
 

@@ -56,7 +56,6 @@ from sim.plans.actions import (
 )
 from sim.plans.renamed_scenarios import SMALL_SCENARIOS, find_current_scenario_name
 from sim.plans.trace_files import BadTraceError, embed_traces
-from sim.world.releases import Release
 from sim.world.setup import ALL_SIZES, Setup, SizeGroup, server_name
 from sim.world.topology import Shape
 
@@ -81,6 +80,7 @@ _SELDOM: Final = (
     "stall_after_ms",
     "arguments",
     "step_us",
+    "release",
     "profile",
     "quicker",
     "snapshot_entries",
@@ -94,13 +94,13 @@ _SELDOM: Final = (
 
 _SELDOM_DONE: Final = frozenset(
     {"again_after_ms", "ignore_one_in", "last", "nak_again", "seq", "max_memory", "sync_interval_ms", "together"}
+    | {"profile"}
 )
 """The fault and action fields that are written to a plan only if they are not 0."""
 
 _CHOICES: Final = {
     "fault": yaml_file.union_member_tags(Fault),
     "do": yaml_file.union_member_tags(Action),
-    "profile": tuple(Release),
     "shape": tuple(Shape),
     "small_sizes": ALL_SIZES,
     "fate": tuple(Fate),

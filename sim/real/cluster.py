@@ -24,7 +24,6 @@ from sim.real.fleet import Fleet
 from sim.real.monitoring import Monitor
 from sim.real.playable import with_allow_direct
 from sim.real.processes import RealHost
-from sim.world.releases import Release
 from sim.world.settings import ServerSettings, Settings
 
 _REPLICAS_MAX: Final = 5
@@ -142,9 +141,9 @@ class RealCluster:
         if isinstance(settings, ServerSettings):
             self._fleet.settings[server] = settings
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Switch to the command for upgrades, or back to the first command if the plan started with ``release``."""
-        installation, is_rollback = self._fleet.installation, release == self._fleet.setup.profile
+        installation, is_rollback = self._fleet.installation, release == self._fleet.setup.release
         self._fleet.all[server].command = installation.start if is_rollback else installation.upgrade_to
 
     # -- ``Operated``

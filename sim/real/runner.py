@@ -282,7 +282,7 @@ def _add_fault_or_upgrade_details(record: Record, setup: Setup, cluster: RealClu
         return record
     if not record.detail.startswith("becomes "):
         return msgspec.structs.replace(record, files=tuple(cluster.file_changes.pop((record.at, record.server), ())))
-    option = "--start" if record.detail == f"becomes {setup.profile}" else "--upgrade-to"
+    option = "--start" if record.detail == f"becomes {setup.release}" else "--upgrade-to"
     return msgspec.structs.replace(record, detail=f"becomes given by {option}")
 
 

@@ -15,10 +15,11 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from refjs.observation.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
 from refjs.support.bad_input import BadInputError
+from refjs.support.release_names import NEWEST, REFJS
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
 from sim.deployments.jetstream_cluster import JetStreamCluster
-from sim.deployments.profiles import NATS_2_15, SAFE
+from sim.deployments.profiles import SAFE, build_profile
 from sim.faults import LEADER, Fault, Kill, Partition, Pause, PowerFailure, StepDown
 from sim.histories.history import History
 from sim.histories.records import AppEvent, AppRan
@@ -26,7 +27,6 @@ from sim.plans.actions import Action, CrashService
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import Cluster, Run, Scenario, run
 from sim.world.network import Network
-from sim.world.releases import Release
 from sim.world.server import ProcessState
 from sim.world.setup import Setup
 from sim.world.world import World
@@ -78,26 +78,27 @@ def build_application_scenario(name: str, load: Callable[[], Main], file: str, s
     return scenario
 
 
-def parse_setup(profile: str | None, without: Iterable[object]) -> Setup:
+def parse_setup(release: str | None, without: Iterable[object]) -> Setup:
     """Return the setup for a release's name and the names of guarantees, which may be separated by commas."""
     names = [name.strip() for each in without for name in str(each).split(",")]
     for name in set(names) - set(Guarantee):
         raise BadInputError(f"there is no guarantee {name!r}; use one of {', '.join(Guarantee)}")
-    if profile is not None and profile not in list(Release):
-        raise BadInputError(f"there is no profile {profile!r}; use one of {', '.join(Release)}")
-    return Setup(profile=None if profile is None else Release(profile), without=tuple(map(Guarantee, names)))
+    try:
+        return Setup(release=release or "", without=tuple(map(Guarantee, names)))
+    except ValueError as error:
+        raise BadInputError(str(error)) from None
 
 
 def list_disabled_guarantees(setup: Setup) -> tuple[Guarantee, ...]:
     """Return the guarantees that an application does not get. No release of nats-server gives any of them."""
-    return setup.without if setup.profile in (None, Release.SAFE) else tuple(Guarantee)
+    return setup.without if setup.release in ("", REFJS) else tuple(Guarantee)
 
 
 def _deploy_cluster(
     used: set[Guarantee], world: World, network: Network, history: History, setup: Setup, _actions: tuple[Action, ...]
 ) -> Cluster:
     without = list_disabled_guarantees(setup)
-    profile = NATS_2_15 if Guarantee.SYNCED_ACKS in without else SAFE
+    profile = build_profile(NEWEST) if Guarantee.SYNCED_ACKS in without else SAFE
     cluster = JetStreamCluster(world, network, history, setup, (), profile=profile)
     hosts = {each.name: each for each in cluster.hosts}
     for name in hosts:

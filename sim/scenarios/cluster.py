@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from refjs.core.types.rng import Rng
+from refjs.support.release_names import NEWEST, REFJS
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, BadWeather, Fault, Kill, Partition, PowerFailure, Upgrade
 from sim.plans.actions import STREAM, AddStream, default_workload
@@ -18,7 +19,6 @@ from sim.plans.plan import Plan
 from sim.scenarios import chaos_plan
 from sim.scenarios.scenario import Scenario
 from sim.world.disk import Fate
-from sim.world.releases import Release
 from sim.world.setup import Setup
 
 _FIRST_MS: Final = 15_000
@@ -88,12 +88,12 @@ def upgrade() -> Scenario:
         first = rng.below(len(servers))
         order = servers[first:] + servers[:first]
         lasting = rng.between(12_000, 36_000)
-        change = Upgrade(_FIRST_MS, lasting, order, Release.SAFE, rng.between(500, 3_000))
+        change = Upgrade(_FIRST_MS, lasting, order, REFJS, rng.between(500, 3_000))
         kill = Kill(_FIRST_MS + lasting + rng.below(6_000), rng.between(1_000, 3_000))
         return Plan(_HEAL_MS, _END_MS, (change, kill))
 
     question = "Servers that imitate nats-server 2.15 are upgraded to refjs one at a time. Does the stream survive?"
-    return Scenario("upgrade", question, JetStreamCluster, plan, setup=Setup(profile=Release.NATS_2_15))
+    return Scenario("upgrade", question, JetStreamCluster, plan, setup=Setup(release=NEWEST))
 
 
 def power_failure() -> Scenario:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from refjs.core.types.units import SECOND
-from sim.deployments.profiles import NATS_2_10_21, NATS_2_10_22, NATS_2_12_1, NATS_2_15, KnownBug, Profile
+from sim.deployments.profiles import KnownBug, Profile, build_profile
 from sim.faults import (
     LEADER,
     BadWeather,
@@ -89,10 +89,10 @@ def _create_publishers(*times_ms: int, every_ms: int = 0, count: int = 1) -> tup
 
 
 _THREE: Final = ("n1", "n2", "n3")
-_TEN_SECONDS: Final = NATS_2_12_1.syncing(10 * SECOND)
-_HALF_A_MINUTE: Final = NATS_2_12_1.syncing(30 * SECOND)
-_ALWAYS: Final = NATS_2_12_1.syncing(0)
-_OLD: Final = NATS_2_10_22.syncing(0)
+_TEN_SECONDS: Final = build_profile("2.12.1").syncing(10 * SECOND)
+_HALF_A_MINUTE: Final = build_profile("2.12.1").syncing(30 * SECOND)
+_ALWAYS: Final = build_profile("2.12.1").syncing(0)
+_OLD: Final = build_profile("2.10.22").syncing(0)
 _AROUND_A_CRASH: Final = _create_publishers(15_000, 45_000, 70_000, every_ms=700, count=3)
 """Nine publishes in groups of three.
 
@@ -122,7 +122,7 @@ FINDINGS: Final = (
         name="rolling_power_failures",
         link=ISSUES + "7564",
         story="The servers lose power one at a time before their first fsync, and the whole stream is lost.",
-        profile=NATS_2_12_1,
+        profile=build_profile("2.12.1"),
         property_id="P3",
         says=r"no server holds the stream ORDERS",
         faults=(RollingRestart(25_000, 3_000, _THREE, 300, power=True),),
@@ -220,7 +220,7 @@ FINDINGS: Final = (
             "A server with a corrupted log becomes leader. A healthy follower catches up from that leader and also "
             "ends up without the lost messages."
         ),
-        profile=NATS_2_15.syncing(0),
+        profile=build_profile("2.15").syncing(0),
         property_id="P3",
         says=r"n3, like n\d, lacks",
         faults=(
@@ -272,7 +272,7 @@ FINDINGS: Final = (
             "A restarting server replaces its unapplied log with an empty snapshot, so a rolling restart deletes the "
             "whole stream."
         ),
-        profile=NATS_2_10_22,
+        profile=build_profile("2.10.22"),
         property_id="P3",
         says=r"no server holds the stream ORDERS",
         faults=(RollingRestart(20_000, 1_500, _THREE, 1_000),),
@@ -327,7 +327,7 @@ FINDINGS: Final = (
             "A server deletes its log after repeated catch-up failures. A lagging server then becomes leader and "
             "reuses sequence numbers."
         ),
-        profile=NATS_2_10_21.syncing(0),
+        profile=build_profile("2.10.21").syncing(0),
         property_id="P2",
         says=r"^publish p3-\d .* sequence \d, which was also given to p2-\d",
         faults=(
@@ -432,7 +432,7 @@ FINDINGS: Final = (
             "A server votes in a new term but continues to catch up from the old leader. The old leader counts that "
             "server towards a quorum and commits a conflicting entry."
         ),
-        profile=NATS_2_10_22,
+        profile=build_profile("2.10.22"),
         property_id="R5",
         says=r"\(term 2\) by n2 .* that n1 committed .* committed different entries",
         faults=(
@@ -509,7 +509,7 @@ FINDINGS: Final = (
             "A leader is killed with an unreplicated entry. After restarting, the server keeps that entry instead of "
             "the new leader's entry."
         ),
-        profile=NATS_2_10_21.syncing(0),
+        profile=build_profile("2.10.21").syncing(0),
         property_id="R11",
         says=r"at sequence \d+ as on n\d",
         faults=(Partition(17_000, 3_000, (LEADER,)), Kill(20_000, 12_000)),

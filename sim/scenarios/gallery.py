@@ -16,9 +16,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, final
 
+from refjs.support.release_names import NEWEST
 from sim.checkers.verdict import Kind
 from sim.deployments.jetstream_cluster import JetStreamCluster
-from sim.deployments.profiles import NATS_2_15, SAFE, Profile
+from sim.deployments.profiles import SAFE, Profile, build_profile
 from sim.deployments.raft_group import RaftGroup
 from sim.scenarios.findings import Finding
 from sim.scenarios.scenario import Run, Scenario, run
@@ -60,7 +61,7 @@ def show(finding: Finding) -> Reproduction:
 
     The imitation of the newest release uses the same ``sync_interval`` as the affected release.
     """
-    newest = NATS_2_15.syncing(finding.profile.disk_behaviour.sync_every_ns)
+    newest = build_profile(NEWEST).syncing(finding.profile.disk_behaviour.sync_every_ns)
     return Reproduction(finding, play(finding, finding.profile), play(finding, newest), play(finding, SAFE))
 
 

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
+from refjs.support.release_names import REFJS
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import join_with_and
 from sim.deployments.jetstream_cluster import JetStreamCluster
@@ -21,7 +22,6 @@ from sim.faults import Fault, Quota, Reconfigure, Rekey, Reshape, StepDown, Upgr
 from sim.histories.history import History
 from sim.plans.plan import Plan, check
 from sim.scenarios.scenario import Scenario, deploy
-from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.world import World
 
@@ -45,11 +45,11 @@ _UNSUPPORTED: Final[dict[type, _Unsupported]] = {
     StandaloneServer: _Unsupported("on a standalone server", _RAFT, ("tags",), (Reshape, StepDown)),
     RaftGroup: _Unsupported("in a bare Raft group", (*_CLUSTER, "small_sizes"), _SERVER[:-1], (Quota, Rekey)),
     LeafDeployment: _Unsupported(
-        "without JetStream", (*_RAFT, "profile", "sync_interval", "small_sizes"), _SERVER, _JETSTREAM
+        "without JetStream", (*_RAFT, "release", "sync_interval", "small_sizes"), _SERVER, _JETSTREAM
     ),
     RaftSteps: _Unsupported(
         "on scripted Raft steps",
-        (*_RAFT, "profile", "sync_interval", "small_sizes", "latency_ns", "weather", "shape"),
+        (*_RAFT, "release", "sync_interval", "small_sizes", "latency_ns", "weather", "shape"),
         _SERVER,
         _JETSTREAM,
     ),
@@ -70,8 +70,8 @@ def describe_ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
     setup = plan.setup or Setup()
     names = list(dict.fromkeys(_find_ignored_settings(plan, unsupported)))
     notes = [f"{_join_with_has_or_have(names)} no effect {unsupported.where}"] if names else []
-    is_refjs = setup.profile in (None, Release.SAFE) and not any(isinstance(each, Upgrade) for each in plan.faults)
-    if is_refjs and isinstance(cluster, JetStreamCluster | RaftGroup) and cluster.profiles["n1"].name == Release.SAFE:
+    is_refjs = setup.release in ("", REFJS) and not any(isinstance(each, Upgrade) for each in plan.faults)
+    if is_refjs and isinstance(cluster, JetStreamCluster | RaftGroup) and cluster.profiles["n1"].release == REFJS:
         names = ["`setup.sync_interval`"] if setup.sync_interval_ns else []
         if any(isinstance(fault, Reconfigure) and fault.sync_interval_ms for fault in plan.faults):
             names.append("`sync_interval_ms` of `reconfigure`")

@@ -18,6 +18,7 @@ from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
+from refjs.support.release_names import NEWEST
 from sim import faults as f
 from sim.clients.workload import stream_config_of
 from sim.plans import actions as a
@@ -28,7 +29,6 @@ from sim.scenarios.options import Config, consumer_config_if_accepted, stream_co
 from sim.scenarios.plan_generator import BEGIN_MS, generate_complete_plan, plan_names_and_time_range
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.choices import pick_one
-from sim.world.releases import Release
 from sim.world.setup import Setup
 
 _STRETCH: Final = 6
@@ -73,7 +73,7 @@ def generate_real_time_plan(rng: Rng, profile: Profile, *, can_upgrade: bool) ->
         restarts: tuple[type[f.Fault], ...] = f.LameDuck, f.BitFlips, f.BitFlips, f.LostDisk
         faults.append(generate_fault_or_action(rng, pick_one(rng, restarts), scope))
     if can_upgrade and rng.below(3) == 0:
-        faults.append(generate_fault_or_action(rng, f.Upgrade, scope, profile=Release.NATS_2_15, lasting_ms=1_500))
+        faults.append(generate_fault_or_action(rng, f.Upgrade, scope, release=NEWEST, lasting_ms=1_500))
     # Known first leaders give the named servers the same roles in each replay.
     handovers = (f.HandOver(_FIRST_FAULT_MS // 2, 0, stream, to="n1") for stream in scope.streams)
     stretched = [_stretch_step(each, _FIRST_FAULT_MS) for each in faults]

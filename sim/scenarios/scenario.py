@@ -16,9 +16,10 @@ from simpy.events import ProcessGenerator
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
+from refjs.support.release_names import REFJS
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
-from sim.deployments.profiles import PROFILES
+from sim.deployments.profiles import build_profile
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
@@ -31,7 +32,6 @@ from sim.scenarios.survivable_faults import assess_survivability
 from sim.scenarios.watchdog import raise_if_stalled
 from sim.world.capture import Capture
 from sim.world.network import Network
-from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.topology import build
 from sim.world.world import StuckError, World
@@ -122,19 +122,19 @@ class Run:
         return self.simulated_ns / SECOND / self.cpu_seconds
 
 
-def generate_plan(scenario: Scenario, seed: int, profile: Release | None = None) -> Plan:
-    """Generate a scenario's plan from a seed. ``profile`` selects the release that the servers imitate."""
+def generate_plan(scenario: Scenario, seed: int, release: str | None = None) -> Plan:
+    """Generate a scenario's plan from a seed. ``release`` selects the release that the servers imitate."""
     plan = complete(scenario, seed, scenario.plan(World(seed).stream("plan"), scenario.setup.server_names))
     if scenario.draw_sizes is not None:
         plan = scenario.draw_sizes(World(seed).stream("sizes"), plan)
-    return with_profile(plan, profile)
+    return with_release(plan, release)
 
 
-def with_profile(plan: Plan, profile: Release | None) -> Plan:
-    """Return a plan whose servers imitate the given release, or the unchanged plan if ``profile`` is None."""
-    if profile is None:
+def with_release(plan: Plan, release: str | None) -> Plan:
+    """Return a plan whose servers imitate the given release, or the unchanged plan if ``release`` is None."""
+    if release is None:
         return plan
-    setup = msgspec.structs.replace(plan.setup or Setup(), profile=profile)
+    setup = msgspec.structs.replace(plan.setup or Setup(), release=release)
     return msgspec.structs.replace(plan, setup=setup, came_to=None)
 
 
@@ -202,17 +202,17 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     limits of L6 apply only to refjs's own elections.
     """
     setup = plan.setup or scenario.setup
-    first, properties = setup.profile, scenario.properties
+    first, properties = setup.release, scenario.properties
     if setup.servers == 1:
         properties = tuple(each for each in properties if each not in scenario.only_of_groups)
     if scenario.only_if_survivable and not assess_survivability(plan, setup).survivable:
         properties = tuple(each for each in properties if each not in scenario.only_if_survivable)
-    releases = {first or Release.SAFE, *(fault.profile for fault in plan.faults if isinstance(fault, Upgrade))}
-    if releases != {Release.SAFE}:
+    releases = {first or REFJS, *(fault.release for fault in plan.faults if isinstance(fault, Upgrade))}
+    if releases != {REFJS}:
         properties = tuple(each for each in properties if each != "L6")
     changes = (fault.sync_interval_ms * MILLISECOND for fault in plan.faults if isinstance(fault, Reconfigure))
     intervals = {setup.sync_interval_ns, *filter(None, changes)}
-    profiles = (PROFILES[release].configured(interval) for release in releases for interval in intervals)
+    profiles = (build_profile(release).configured(interval) for release in releases for interval in intervals)
     careless = any(profile.rules.ack_before_sync for profile in profiles)
     careless = careless or (setup.servers == 1 and bool(setup.sync_interval_ns))
     return tuple(each for each in properties if each not in {"R8", "R13"} or not careless)

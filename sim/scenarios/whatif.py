@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from refjs.support.release_names import REFJS
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.standalone_server import StandaloneServer
 from sim.histories.history import History
@@ -9,7 +10,6 @@ from sim.plans.actions import Action
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import Cluster, Scenario
 from sim.world.network import Network
-from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.world import World
 
@@ -26,5 +26,5 @@ def _deploy_servers(
     if setup.servers == 1:
         return StandaloneServer(world, network, history, setup, actions)
     cluster = JetStreamCluster(world, network, history, setup, actions)
-    cluster.restarts_like_nats_server = setup.profile not in (None, Release.SAFE)
+    cluster.restarts_like_nats_server = setup.release not in ("", REFJS)
     return cluster

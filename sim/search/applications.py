@@ -19,7 +19,6 @@ from sim.plans.plan import Plan
 from sim.scenarios.custom import load_application
 from sim.scenarios.scenario import Run, Scenario, collect_garbage, generate_plan, run
 from sim.search.shrinking import shrink
-from sim.world.releases import Release
 from sim.world.setup import Setup
 
 SHRINK_RUNS_MAX: Final = 40
@@ -79,18 +78,18 @@ class Observations:
 
 
 def first_failure(
-    scenario: Scenario, seeds: Iterable[int], profile: Release | None = None, *, seen: Observations | None = None
+    scenario: Scenario, seeds: Iterable[int], release: str | None = None, *, seen: Observations | None = None
 ) -> tuple[int, Run] | None:
     """Return the first seed that fails and its shrunk run, or None."""
     seen = seen or Observations()
-    if failing := seen.find_failure(map(partial(play_seed, scenario, profile=profile), seeds)):
+    if failing := seen.find_failure(map(partial(play_seed, scenario, release=release), seeds)):
         seen.shrink_failure(scenario, failing)
     return seen.failure
 
 
-def play_seed(scenario: Scenario, seed: int, *, profile: Release | None, only_assertions: bool = False) -> Played:
+def play_seed(scenario: Scenario, seed: int, *, release: str | None, only_assertions: bool = False) -> Played:
     """Run one seed. With ``only_assertions``, another exception under a fault is no failure."""
-    outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
+    outcome = run(scenario, seed, generate_plan(scenario, seed, release))
     failed = {each.property_id for each in outcome.result.verdicts if not each.ok}
     is_excused = only_assertions and failed == {"exception"} and bool(outcome.plan.faults or outcome.plan.clients)
     return Played(seed, list(outcome.history.of(AppRan)), is_excused, outcome if failed and not is_excused else None)
@@ -100,7 +99,7 @@ def load_and_play_seed(application: Application, seed: int, *, only_assertions: 
     """Run one seed in a worker."""
     collect_garbage()
     scenario = load_application_once(application)
-    return play_seed(scenario, seed, profile=scenario.setup.profile, only_assertions=only_assertions)
+    return play_seed(scenario, seed, release=scenario.setup.release or None, only_assertions=only_assertions)
 
 
 @lru_cache(maxsize=1)

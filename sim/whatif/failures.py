@@ -8,11 +8,11 @@ from typing import Final, final
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
+from refjs.support.release_names import REFJS
 from sim.faults import Fault, Kill, LameDuck, LostDisk, Partition, Pause, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Crash, Publish, Work
 from sim.plans.plan import Plan
 from sim.whatif.settings import Consumer, Load, Settings
-from sim.world.releases import Release
 from sim.world.setup import Setup
 
 OLD_MESSAGE: Final = "old"
@@ -165,17 +165,17 @@ FAILURES: Final = {
 
 
 def build_failure_plan(
-    failure: Failure, settings: Settings, load: Load, release: Release, seed: int, *, start_ms: int = START_MS
+    failure: Failure, settings: Settings, load: Load, release: str, seed: int, *, start_ms: int = START_MS
 ) -> Plan:
     """Return the plan in which ``failure`` strikes once, no earlier than ``start_ms``."""
     rng = Rng(seed)
     interval = f"{settings.sync_interval // MILLISECOND}ms" if settings.sync_interval else "always"
-    is_refjs_cluster = release is Release.SAFE and settings.servers > 1
+    is_refjs_cluster = release == REFJS and settings.servers > 1
     setup = Setup(
         settings.servers,
         routes_end=is_refjs_cluster,
-        profile=release,
-        snapshot_entries=0 if release is Release.SAFE or settings.servers == 1 else _NO_COMPACTION,
+        release=release,
+        snapshot_entries=0 if release == REFJS or settings.servers == 1 else _NO_COMPACTION,
         sync_interval="" if is_refjs_cluster else interval,
     )
     at = start_ms + rng.below(1_000)

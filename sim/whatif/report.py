@@ -9,6 +9,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.search.workers import InlineWorker, Workers
+from refjs.support.release_names import REFJS
 from sim.plans.plan import Plan
 from sim.whatif.failures import Failure
 from sim.whatif.remedies import (
@@ -29,11 +30,9 @@ from sim.whatif.trials import (
     summarise_impacts,
     worst_trial,
 )
-from sim.world.releases import Release
 
-COMPARED_RELEASE: Final = Release.NATS_2_15
-COMPARED_VERSION: Final = "2.15.4"
-"""The nats-server version whose real runs are compared with the profile ``COMPARED_RELEASE``.
+COMPARED_RELEASE: Final = "2.15.4"
+"""The nats-server release whose real runs are compared with the model.
 
 See docs/study-failures/what-if.md.
 """
@@ -86,7 +85,7 @@ class Study:
 
     failures: Sequence[Failure]
     load: Load
-    release: Release
+    release: str
     seeds: range
     workers: Workers[tuple[Case, int], Trial] = field(default_factory=lambda: InlineWorker(run_seeded_case))
     planned: Callable[[int], None] = lambda _runs: None
@@ -97,7 +96,7 @@ class Study:
         """Return the report for a stream, and the plan of each failure's worst run under nats-server's rules."""
         failures = [failure for failure in self.failures if failure.applies_to(settings)]
         theirs = {failure.name: Case(failure.name, settings, self.load, self.release) for failure in failures}
-        ours = {failure.name: Case(failure.name, settings, self.load, Release.SAFE) for failure in failures}
+        ours = {failure.name: Case(failure.name, settings, self.load, REFJS) for failure in failures}
         trials = self._run_trials([*theirs.values(), *(ours.values() if self.includes_refjs else ())])
 
         def predicted(case: Case) -> Prediction:

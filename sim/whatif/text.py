@@ -10,14 +10,14 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refjs.support.release_names import REFJS, describe_release
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count, join_with_and
 from sim.whatif.inputs import NO_STREAM_INFO
-from sim.whatif.report import COMPARED_RELEASE, COMPARED_VERSION, Answer, Report
+from sim.whatif.report import COMPARED_RELEASE, Answer, Report
 from sim.whatif.settings import Load
 from sim.whatif.summary import LABELS, format_metric_value, summarise_report
 from sim.whatif.trials import Figure, Prediction
-from sim.world.releases import Release
 
 _WIDTH_MIN: Final = 40
 _WIDTH_MAX: Final = 120
@@ -33,25 +33,29 @@ _CLIENTS: Final = (
 )
 
 
-def describe_model_validity(release: Release) -> str:
+def describe_model_validity(release: str) -> str:
     """Return the statement of what the figures are, and of where they were checked."""
+    if release == REFJS:
+        return "These figures come from refjs itself, which runs on a simulated network and simulated disks."
     checked = (
-        f"A failure is marked * if the model was compared with real runs of nats-server {COMPARED_VERSION} on a few "
+        f"A failure is marked * if the model was compared with real runs of nats-server {COMPARED_RELEASE} on a few "
         "typical configurations; docs/study-failures/what-if.md lists the differences. Unmarked failures "
         "and the consumer stalls were not compared."
-        if release is COMPARED_RELEASE
-        else f"Only the profile {COMPARED_RELEASE} was compared with a real server; this one was not."
+        if release == COMPARED_RELEASE
+        else f"Only the model of {COMPARED_RELEASE} was compared with a real server; this one was not."
     )
     return (
         "These figures come from a model, not from nats-server. The simulator runs refjs with the known differences of "
-        f"{release} switched on. {checked}"
+        f"{describe_release(release)} switched on. {checked}"
     )
 
 
-def print_summary(console: Console, report: Report, release: Release, load: Load) -> None:
+def print_summary(console: Console, report: Report, release: str, load: Load) -> None:
     """Print the answer for one stream, with the assumptions and warnings that limit it."""
     workload = f"{format_count(load.rate, 'message')}/s, outages of {load.down_ms / 1000:g} s"
-    _print_paragraph(console, f"Stream {report.stream} on a model of {release} ({workload})", 0, "bold")
+    _print_paragraph(
+        console, f"Stream {report.stream} on a model of {describe_release(release)} ({workload})", 0, "bold"
+    )
     if any(used.origin == NO_STREAM_INFO for used in report.used):
         _print_paragraph(console, "No stream info was given, so the stream's settings are assumed.", style="yellow")
     for line in summarise_report(report):
@@ -60,7 +64,7 @@ def print_summary(console: Console, report: Report, release: Release, load: Load
         _print_paragraph(console, f"Warning: {warning}", style="yellow")
 
 
-def print_model_and_workload(console: Console, release: Release, load: Load, seeds: int) -> None:
+def print_model_and_workload(console: Console, release: str, load: Load, seeds: int) -> None:
     """Print what is true of every report: the model and the workload."""
     workload = (
         f"Workload: {format_count(load.rate, 'message')} per second, {load.work_ms} ms of work on each, "

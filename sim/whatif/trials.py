@@ -19,7 +19,6 @@ from sim.scenarios.whatif import whatif
 from sim.whatif.failures import FAILURES, START_MS, build_failure_plan
 from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_impact
 from sim.whatif.settings import BadSettingsError, Load, Settings
-from sim.world.releases import Release
 
 _STARTS_MS: Final = (START_MS, 3 * START_MS, 9 * START_MS)
 """The start times to try. Split votes can delay the first election, and so the creation of the stream."""
@@ -35,7 +34,7 @@ class Case:
     failure: str
     settings: Settings
     load: Load
-    release: Release
+    release: str
 
 
 @final

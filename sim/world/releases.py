@@ -1,22 +1,27 @@
-"""The server releases that a simulation can imitate. ``sim.deployments.profiles`` defines their behaviour."""
+"""The ``release`` field of a plan's records, and constants for some of its values."""
 
 from __future__ import annotations
 
 from enum import StrEnum, unique
 
+import msgspec
+
+from refjs.support.release_names import parse_release
+
 
 @unique
 class Release(StrEnum):
-    """The name of the release profile that a simulated server follows."""
+    """Some values of the setting ``release``. Any other release is given as a string, such as ``"2.14"``."""
 
-    SAFE = "safe"
-    """The behaviour of ``refjs serve``."""
-    NATS_2_15 = "nats-2.15"
-    NATS_2_12_1 = "nats-2.12.1"
-    NATS_2_10_22 = "nats-2.10.22"
-    NATS_2_10_21 = "nats-2.10.21"
+    SAFE = "refjs"
+    NATS_2_15 = "2.15"
+    NATS_2_12_1 = "2.12.1"
+    NATS_2_10_22 = "2.10.22"
+    NATS_2_10_21 = "2.10.21"
 
-    @property
-    def number(self) -> str:
-        """The name as ``--release`` takes it, such as ``2.12.1``."""
-        return self.value.removeprefix("nats-")
+
+def settle_release(record: msgspec.Struct, release: str, profile: str | None) -> None:
+    """Store the parsed release in a new record. Plans and histories up to 0.5.0 call the field ``profile``."""
+    given = profile or release
+    msgspec.structs.force_setattr(record, "release", "" if given == "" else parse_release(given))
+    msgspec.structs.force_setattr(record, "profile", None)

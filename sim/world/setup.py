@@ -12,7 +12,7 @@ from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import MICROSECOND, MILLISECOND, Nanos
 from refjs.support.durations import nanoseconds
 from sim.limits import YEAR_MS, Millis, Number, SyncInterval
-from sim.world.releases import Release
+from sim.world.releases import settle_release
 from sim.world.topology import Shape
 
 Length = Annotated[Nanos, msgspec.Meta(ge=0, le=YEAR_MS * MILLISECOND)]
@@ -61,8 +61,8 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     step_us: Millis = 0
     """The CPU time that a server spends on each event, in microseconds. Other events are queued meanwhile."""
-    profile: Release | None = None
-    """The release that the servers imitate initially. ``None`` selects the scenario's default, usually refjs."""
+    release: str = ""
+    """The server that runs first, such as ``2.12.8``, ``2.14`` or ``refjs``. By default, the scenario chooses."""
     quicker: Annotated[int, msgspec.Meta(ge=0, le=50)] = 0
     """The factor by which election timeouts and heartbeat intervals are shortened, or 0 for the scenario's default."""
     snapshot_entries: Number = 0
@@ -76,7 +76,7 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     exact_clocks: bool = False
     """Whether the clocks of a cluster start without an offset or drift, as that of a standalone server does."""
     without: tuple[Guarantee, ...] = ()
-    """The guarantees that the cluster does not give to a user's application. A nats-server profile gives none."""
+    """The guarantees that the cluster does not give to a user's application. No nats-server release gives any."""
     stop_after_ms: Millis = 0
     """How long a user's application runs if it does not return, or 0 if it must return."""
     arguments: tuple[str, ...] = ()
@@ -89,6 +89,11 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The tag prefix, such as ``zone:``, in which the servers of a stream's replicas must differ."""
     without_jetstream: Annotated[int, msgspec.Meta(ge=0, le=10)] = 0
     """The number of additional servers without JetStream. Clients connect to them too, and faults leave them alone."""
+    profile: str | None = None
+    """The name of ``release`` in stored plans. Its value moves there."""
+
+    def __post_init__(self) -> None:
+        settle_release(self, self.release, self.profile)
 
     @property
     def sync_interval_ns(self) -> Nanos | None:

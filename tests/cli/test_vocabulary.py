@@ -101,9 +101,9 @@ def test_help_of_every_command_has_exit_codes_and_no_former_spelling() -> None:
 @pytest.mark.parametrize(
     ("one", "other"),
     [
-        ("sim campaign chaos --release nats-2.12.1", "sim campaign chaos --release 2.12"),
+        ("sim campaign chaos --release nats-2.12.8", "sim campaign chaos --release 2.12"),
         ("sim app a.py --release nats-2.15", "sim app a.py --release 2.15.4"),
-        ("sim run chaos --release nats-2.10.22", "sim run chaos --release 2.10"),
+        ("sim run chaos --release nats-2.10.26", "sim run chaos --release 2.10"),
         ("sim explore --budget 90m", "sim explore --budget 1h30m"),
         ("conform run nats://h --release 2.12.1", "conform run -s nats://h --release nats-2.12.1"),
         ("conform run nats://h --json -", "conform run --json nats://h"),
@@ -132,10 +132,14 @@ def test_ctl_tells_the_id_of_a_test_server_from_a_url() -> None:
     assert parse("ctl status --server 127.0.0.1:4333").items() >= {"url": "127.0.0.1:4333"}.items()
 
 
-def test_release_that_the_simulator_lacks_gets_the_list_of_its_releases(capsys: pytest.CaptureFixture[str]) -> None:
-    """One sentence lists the releases that can be simulated."""
-    assert main(["sim", "run", "chaos", "--release", "2.12.8"]) == 2
-    assert "the simulator has only the releases 2.10.21, 2.10.22, 2.12.1 and 2.15 " in capsys.readouterr().err
+@pytest.mark.parametrize("command", ["sim run chaos", "sim whatif", "sim app a.py", "conform run in-process", "oracle"])
+def test_every_command_takes_the_same_releases(command: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Any release from 2.10 on is accepted, and an older one gets one sentence with the valid values."""
+    given = {"2.12.8": "2.12.8", "2.14": "2.14.6", "2.10.0": "2.10.0", "v3.1": "3.1.0", "refjs": "refjs"}
+
+    assert {text: parse(f"{command} --release {text}")["release"] for text in given} == given
+    assert main([*command.split(), "--release", "2.9.25"]) == 2
+    assert "there is no release '2.9.25'; use a nats-server release from 2.10 on" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

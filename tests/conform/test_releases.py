@@ -15,11 +15,11 @@ from refjs.conform.releases import (
     known,
     known_failure_baseline,
     reference_release_for,
-    resolve_to_patch_release,
 )
 from refjs.conform.running.run import Verdict
 from refjs.core.types.profile import DEFAULT, RELEASES
 from refjs.support.exit_codes import Exit
+from refjs.support.release_names import find_measured_release
 from tools.releases import ranges
 
 
@@ -43,16 +43,16 @@ def test_server_version_selects_the_release_to_check_against(version: str, relea
 
 def test_minor_version_resolves_to_its_newest_patch_release() -> None:
     """``2.12`` means the newest known 2.12.x release."""
-    assert resolve_to_patch_release("2.12") == "2.12.8"
-    assert resolve_to_patch_release("2.14.0") == "2.14.0"
+    assert find_measured_release("2.12") == "2.12.8"
+    assert find_measured_release("2.14.0") == "2.14.0"
 
 
-@pytest.mark.parametrize("text", ["", "2", "2.13", "2.12.99", "newest"])
+@pytest.mark.parametrize("text", ["", "2", "2.9", "2.12.x", "newest"])
 def test_an_unknown_release_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """An unknown release gets a one-line error that gives the range of known releases."""
+    """An unknown release gets a one-line error that gives the valid values."""
     assert main(["conform", "run", "in-process", "--vector", "api/level", "--release", text]) == Exit.INVALID
     reported = capsys.readouterr().err
-    assert ": use one from 2.10.25 to" in reported
+    assert "; use a nats-server release from 2.10 on" in reported
     assert reported.count("\n") == 1
 
 

@@ -28,7 +28,6 @@ from sim.histories.records import Ended, Mark, Marked
 from sim.search.campaigns.results import BadResultsError, Results, Row, code_digest
 from sim.search.campaigns.runner import campaign, play
 from sim.search.workers import open_workers
-from sim.world.releases import Release
 from tests.sim.histories import acked, history, led, unknown
 
 
@@ -89,18 +88,18 @@ def test_longest_client_wait_and_leaderless_time_come_from_the_history() -> None
 
 @pytest.mark.long
 def test_results_of_different_profiles_share_one_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Each row names its release profile, and a run is skipped only if it has a row with the same profile."""
+    """Each row names its release release, and a run is skipped only if it has a row with the same release."""
     out = tmp_path / "runs.jsonl"
     usual = ["sim", "campaign", "power_failure", "--seed", "4", "--seeds", "1", "--jobs", "1", "--out", str(out)]
     other = [*usual, "--release", "nats-2.15"]
 
     assert [main([*words, "--json"]) for words in (usual, other, other)] == [0, 1, 1]
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    assert [(row["profile"], row["kind"]) for row in rows] == [(None, "ok"), *[("nats-2.15", "safety")] * 2]
+    assert [(row["release"], row["kind"]) for row in rows] == [(None, "ok"), *[("2.15.4", "safety")] * 2]
     assert len(out.read_text().splitlines()) == 2
 
     assert main(other) == 1
-    assert "refjs sim shrink power_failure --seed 4 --release 2.15 --out small.yaml" in capsys.readouterr().out
+    assert "refjs sim shrink power_failure --seed 4 --release 2.15.4 --out small.yaml" in capsys.readouterr().out
 
 
 def _take_interrupts() -> None:
@@ -290,12 +289,12 @@ def test_parquet_results_are_deduplicated_sorted_and_resumable(tmp_path: Path) -
     """A Parquet file holds each run once, in order, and can be resumed like any other file."""
     parquet = pytest.importorskip("pyarrow.parquet")
     out = tmp_path / "runs.parquet"
-    for seed, profile in ((2, None), (1, None), (2, None), (1, Release.NATS_2_15)):
+    for seed, release in ((2, None), (1, None), (2, None), (1, "2.15.4")):
         with Results(out) as results:
-            results.add(play("raft_group", seed, profile))
+            results.add(play("raft_group", seed, release))
 
     assert parquet.read_table(out).column("seed").to_pylist() == [1, 2, 1]
-    assert parquet.read_table(out).column("profile").to_pylist() == [None, None, "nats-2.15"]
+    assert parquet.read_table(out).column("release").to_pylist() == [None, None, "2.15.4"]
     assert Results(out).find_completed_runs("raft_group", range(3))[2].fingerprint == play("raft_group", 2).fingerprint
     assert [path.name for path in tmp_path.iterdir()] == ["runs.parquet"]
 

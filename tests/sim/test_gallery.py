@@ -12,7 +12,7 @@ import pytest
 
 from refjs.cli.main import main
 from sim.checkers.verdict import Kind
-from sim.deployments.profiles import NATS_2_12_1, PROFILES, SAFE, KnownBug
+from sim.deployments.profiles import AFFECTED_RELEASES, SAFE, KnownBug, build_profile
 from sim.plans.plan import parse_plan
 from sim.scenarios.findings import FINDINGS, Finding
 from sim.scenarios.gallery import Reproduction, find_matching_violation, play, show
@@ -26,6 +26,7 @@ PUBLISHED = {
     *("7213", "7297", "7594", "7698", "8265", "8321", "8370"),
     *("5957", "6459", "6469", "7602"),
 }
+PROFILES = [*map(build_profile, ("refjs", "2.15", "2.14", "2.12", "2.12.1", "2.11.0", "2.10.22", "2.10.21"))]
 OPEN = {"7564", "7567", "7549", "7213"}
 """The bugs that the newest release still has."""
 
@@ -71,10 +72,10 @@ def test_failure_disappears_without_its_named_bug(finding: Finding) -> None:
     assert not find_matching_violation(finding, play(finding, mended))
 
 
-def test_gallery_covers_every_report_release_and_known_bug() -> None:
-    """Each published failure, each release and each known bug has at least one entry in the gallery."""
+def test_gallery_covers_every_report_and_known_bug() -> None:
+    """Each published failure and each known bug is in the gallery, and each bug has its releases."""
     assert {number_of(finding) for finding in FINDINGS} == PUBLISHED
-    assert {finding.profile.name for finding in FINDINGS} == {*PROFILES} - {SAFE.name}
+    assert {*AFFECTED_RELEASES} == {*KnownBug}
     assert {finding.known_bug for finding in FINDINGS} == {*KnownBug, None}
 
 
@@ -88,7 +89,9 @@ def test_sync_always_prevents_the_power_failure_losses() -> None:
     """With ``sync_interval: always``, the reported power failures lose nothing, as the report says."""
     unplugged = [finding for finding in FINDINGS if "power_failure" in finding.name]
 
-    assert [find_matching_violation(finding, play(finding, NATS_2_12_1.syncing(0))) for finding in unplugged] == [
+    assert [
+        find_matching_violation(finding, play(finding, build_profile("2.12.1").syncing(0))) for finding in unplugged
+    ] == [
         "",
         "",
     ]
@@ -106,11 +109,11 @@ def test_later_releases_have_a_subset_of_earlier_bugs() -> None:
     """A release has all bugs of the next one except those that it introduced, and breaks all the same rules."""
     broken = [
         {name for name, value in msgspec.to_builtins(profile.rules).items() if value} - {"guard_empty_votes"}
-        for profile in PROFILES.values()
+        for profile in PROFILES
     ]
 
     assert all(later <= earlier for later, earlier in pairwise(broken))
-    for later, earlier in pairwise(PROFILES.values()):
+    for later, earlier in pairwise(PROFILES):
         assert later.known_bugs - earlier.known_bugs <= {KnownBug.SYNC_DROPS_WRITES}
 
 
@@ -129,7 +132,7 @@ def test_gallery_command_shows_link_release_and_result(capsys: pytest.CaptureFix
     assert "2.12.1" in reported
     assert "issues/7564" in reported
     assert "lost on every server (middle)" in reported
-    assert (record["as_expected"], record["profile"], record["faults"]) == (True, "nats-2.12.1", 1)
+    assert (record["as_expected"], record["release"], record["faults"]) == (True, "2.12.1", 1)
 
 
 def test_an_unknown_finding_is_refused(capsys: pytest.CaptureFixture[str]) -> None:

@@ -113,7 +113,7 @@ def test_omitted_plan_fields_default_to_the_scenario() -> None:
             BRIEF + "setup: {shape: star}",
             "line 3: setup.shape: unknown value 'star'; choose from lan, zones, regions, hub",
         ),
-        (BRIEF + "setup: {profile: 3.0}", "line 3: setup.profile: "),
+        (BRIEF + "setup: {release: 2.9}", "line 3: setup: there is no release '2.9'"),
         (
             BRIEF + "faults:\n- {fault: clog, at_ms: 1, lasting_ms: 1, targets: []}",
             "line 4: faults[0].targets: must not be empty",

@@ -122,7 +122,7 @@ def test_shrink_keeps_the_release_profile(capsys: pytest.CaptureFixture[str]) ->
     words = ["sim", "shrink", "power_failure", "--seed", "4"]
     assert main(words) == 2
     assert main([*words, "--release", "nats-2.15", "--json"]) == 1
-    assert json.loads(capsys.readouterr().out)["plan"]["setup"]["profile"] == "nats-2.15"
+    assert json.loads(capsys.readouterr().out)["plan"]["setup"]["release"] == "2.15.4"
 
 
 def test_diff_shows_plan_changes_and_the_first_differing_event(

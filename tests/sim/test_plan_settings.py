@@ -41,7 +41,7 @@ def loses(name: str, setup: Setup, *before: Fault) -> bool:
 @pytest.mark.parametrize("name", CLIENTS)
 def test_the_sync_interval_decides_what_a_power_failure_loses(name: str) -> None:
     """An imitated nats-server loses the messages since its last fsync, and nothing with ``always``."""
-    lost = {interval: loses(name, Setup(profile=NATS, sync_interval=interval)) for interval in ("", "1s", "always")}
+    lost = {interval: loses(name, Setup(release=NATS, sync_interval=interval)) for interval in ("", "1s", "always")}
 
     assert lost == {"": True, "1s": False, "always": False}
 
@@ -58,12 +58,12 @@ def test_reconfigure_changes_the_sync_interval_of_an_imitated_release(name: str)
     """After a restart with an interval of one second, older messages survive a power failure."""
     servers = SCENARIOS[name].setup.server_names
 
-    assert not loses(name, Setup(profile=NATS), Reconfigure(100, 60_000, servers, 0, 10, sync_interval_ms=1_000))
+    assert not loses(name, Setup(release=NATS), Reconfigure(100, 60_000, servers, 0, 10, sync_interval_ms=1_000))
 
 
 def test_durability_is_checked_if_an_imitated_release_always_fsyncs() -> None:
     """R8 holds under ``sync_interval: always``, unless a fault changes the interval."""
-    plan = Plan(1, 2, setup=Setup(profile=NATS, sync_interval="always"))
+    plan = Plan(1, 2, setup=Setup(release=NATS, sync_interval="always"))
     changed = msgspec.structs.replace(plan, faults=(Reconfigure(0, 1, sync_interval_ms=5),))
 
     assert "R8" in promised(SCENARIOS["chaos"], plan)
@@ -89,7 +89,7 @@ CHANGES: Final[dict[str, object]] = {
     "shape": Shape.REGIONS,
     "routes_end": True,
     "step_us": 300,
-    "profile": Release.SAFE,
+    "release": Release.SAFE,
     "quicker": 4,
     "snapshot_entries": 4,
     "snapshot_part": 20,
@@ -116,8 +116,8 @@ def test_application_setting_is_rejected_in_another_scenario(field: str) -> None
 
 
 def test_every_setup_field_is_covered() -> None:
-    """A new field must be added to ``CHANGES`` or ``APPLICATION_ONLY``."""
-    assert {"servers", *CHANGES, *APPLICATION_ONLY} == set(Setup.__struct_fields__)
+    """A new field must be added to ``CHANGES`` or ``APPLICATION_ONLY``. ``profile`` only sets ``release``."""
+    assert {"servers", "profile", *CHANGES, *APPLICATION_ONLY} == set(Setup.__struct_fields__)
 
 
 @pytest.mark.slow
@@ -125,7 +125,7 @@ def test_every_setup_field_is_covered() -> None:
 def test_each_setup_field_changes_the_run_or_is_reported(name: str) -> None:
     """The notes name exactly the fields that leave the history unchanged."""
     scenario = replace(SCENARIOS[name], properties=())
-    base = Setup(scenario.setup.servers, profile=NATS, quicker=8, snapshot_entries=10)
+    base = Setup(scenario.setup.servers, release=NATS, quicker=8, snapshot_entries=10)
     clients = appending(every_ms=20, count=250)
     clients = clients if name == "raft_group" else (CLIENTS[name][0], *clients)
     faults = (Kill(2_500, 7_000), PowerFailure(12_000, 100, base.server_names))
@@ -158,10 +158,10 @@ def test_bare_raft_group_uses_the_timeouts_and_snapshot_settings(field: str) -> 
         ("raft_group", Setup(routes_end=True), (), "`setup.routes_end` has no effect in a bare Raft group"),
         ("raft_group", Setup(), (Reconfigure(0, 1),), "`max_storage` of `reconfigure` has no effect in a bare"),
         ("standalone", Setup(1, quicker=2), (StepDown(0, 1),), "`setup.quicker` and `step_down` have no effect on a"),
-        ("leaf_clusters", Setup(7, profile=NATS), (), "`setup.profile` has no effect without JetStream"),
+        ("leaf_clusters", Setup(7, release=NATS), (), "`setup.release` has no effect without JetStream"),
         ("chaos", Setup(sync_interval="1s"), (), "`setup.sync_interval` has no effect on a refjs cluster"),
         ("chaos", Setup(tags={"n9": ("a",)}), (), "`setup.tags` names servers that do not exist: n9"),
-        ("chaos", Setup(profile=NATS, sync_interval="1s", routes_end=True), (Reconfigure(0, 1),), ""),
+        ("chaos", Setup(release=NATS, sync_interval="1s", routes_end=True), (Reconfigure(0, 1),), ""),
     ],
 )
 def test_settings_without_effect_are_named(name: str, setup: Setup, faults: tuple[Fault, ...], note: str) -> None:

@@ -7,8 +7,8 @@ import pytest
 
 from refjs.cli.main import main
 from sim.checkers.verdict import Kind
-from sim.deployments.profiles import PROFILES
-from sim.faults import PowerFailure
+from sim.deployments.profiles import KnownBug, build_profile
+from sim.faults import PowerFailure, Upgrade
 from sim.plans.plan import Plan, parse_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
@@ -18,9 +18,30 @@ from sim.world.setup import Setup
 BLACKOUT = PowerFailure(25_000, 2_000, ("n1", "n2", "n3"))
 
 
-def test_every_release_has_its_profile() -> None:
-    """Every release that a plan may name has a profile, and every profile belongs to such a release."""
-    assert set(PROFILES) == set(Release)
+@pytest.mark.parametrize(
+    ("bug", "with_it", "without_it"),
+    [
+        (KnownBug.SYNC_DROPS_WRITES, "2.12.0 2.12.2", "2.11.17 2.12.3 2.14.0"),
+        (KnownBug.SKIP_CATCH_UP, "2.10.0 2.11.17 2.12.11 2.14.0 2.14.2", "2.12.12 2.14.3 2.15.0 3.0"),
+        (KnownBug.RECALL_MEMBERS, "2.10.29 2.11.11 2.12.0", "2.11.12 2.12.3 2.14"),
+        (KnownBug.SKIP_HOLES, "2.10 2.15 2.16", "refjs"),
+    ],
+)
+def test_bug_ends_in_each_line_at_the_release_with_its_fix(bug: KnownBug, with_it: str, without_it: str) -> None:
+    """A fix that was backported to an older line does not reach the early releases of a newer line."""
+    releases = f"{with_it} {without_it}".split()
+
+    assert [each for each in releases if bug in build_profile(each).known_bugs] == with_it.split()
+
+
+def test_plan_of_0_5_0_opens_with_its_releases() -> None:
+    """The stored field ``profile`` becomes ``release``, and an unquoted 2.10 is not read as 2.1."""
+    upgrade = "{at_ms: 1, lasting_ms: 5, fault: upgrade, targets: [n1], profile: safe}"
+    plan = parse_plan(f"heal_ms: 9\nend_ms: 10\nsetup: {{profile: nats-2.12.1}}\nfaults: [{upgrade}]")
+
+    assert (plan.setup, plan.faults) == (Setup(release="2.12.1"), (Upgrade(1, 5, ("n1",), "refjs"),))
+    assert "profile" not in plan.dump()
+    assert parse_plan("heal_ms: 9\nend_ms: 10\nsetup: {release: 2.10}").setup == Setup(release="2.10.26")
 
 
 @pytest.mark.parametrize("name", ["leader_crash", "raft_group"])
@@ -28,7 +49,7 @@ def test_blackout_loses_acked_data_on_nats_profile_but_not_on_refjs(name: str) -
     """If all machines lose power, the newest nats-server loses acknowledged messages, and refjs loses none."""
     kinds = {}
     for release in (Release.SAFE, Release.NATS_2_15):
-        plan = parse_plan(Plan(40_000, 70_000, (BLACKOUT,), setup=Setup(profile=release)).dump())
+        plan = parse_plan(Plan(40_000, 70_000, (BLACKOUT,), setup=Setup(release=release)).dump())
         kinds[release] = run(SCENARIOS[name], 1, plan).result.kind
 
     assert kinds == {Release.SAFE: Kind.OK, Release.NATS_2_15: Kind.SAFETY}

@@ -21,7 +21,6 @@ from sim.histories.records import CrossingsChecked, Quieted
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError
 from sim.world.network import MILLION, Network
-from sim.world.releases import Release
 from sim.world.server import ProcessState, Server
 from sim.world.settings import Settings
 from sim.world.setup import Setup
@@ -200,5 +199,5 @@ class LeafDeployment:
     def configure(self, server: str, settings: Settings) -> None:
         """Do nothing, because the settings concern JetStream."""
 
-    def reinstall(self, server: str, release: Release) -> None:
+    def reinstall(self, server: str, release: str) -> None:
         """Do nothing, because the releases differ only in JetStream."""

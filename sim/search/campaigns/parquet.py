@@ -20,7 +20,7 @@ SCHEMA: Final = pa.schema(
         ("simulated_ns", pa.int64()),
         ("cpu_seconds", pa.float64()),
         ("code", pa.string()),
-        ("profile", pa.string()),
+        ("release", pa.string()),
         ("waited_ns", pa.int64()),
         ("leaderless_ns", pa.int64()),
         ("plan", pa.string()),

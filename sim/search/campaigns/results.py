@@ -26,7 +26,6 @@ from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX
 from sim.plans.plan import Plan
 from sim.scenarios.custom import file_part_of_name
-from sim.world.releases import Release
 
 PARQUET: Final = ".parquet"
 LINES: Final = ".jsonl"
@@ -59,7 +58,7 @@ class Row(msgspec.Struct, frozen=True):
     cpu_seconds: float
     code: str
     """The digest of the source code that ran. Two results are comparable only if the same code produced them."""
-    profile: Release | None = None
+    release: str | None = None
     """The release that the servers imitated, or None for the scenario's default."""
     waited_ns: Nanos = 0
     """The longest time that a client waited for the response to a publish."""
@@ -71,7 +70,7 @@ class Row(msgspec.Struct, frozen=True):
     @property
     def key(self) -> Key:
         """The identity of the run. A results file holds one row for each key."""
-        return self.scenario, self.profile or "", self.plan, self.seed
+        return self.scenario, self.release or "", self.plan, self.seed
 
 
 @cache
@@ -125,11 +124,11 @@ class Results:
         return whole, {row.key: row for row in [*rows, *lines]}
 
     def find_completed_runs(
-        self, scenario: str, seeds: range, profile: Release | None = None, plan: Plan | None = None
+        self, scenario: str, seeds: range, release: str | None = None, plan: Plan | None = None
     ) -> dict[int, Row]:
         """Return the stored runs that used the current code, the same release and the same plan, keyed by seed."""
-        wanted = scenario, profile, plan_digest(plan), scenario_code_digest(scenario)
-        found = (row for row in self._rows.values() if (row.scenario, row.profile, row.plan, row.code) == wanted)
+        wanted = scenario, release, plan_digest(plan), scenario_code_digest(scenario)
+        found = (row for row in self._rows.values() if (row.scenario, row.release, row.plan, row.code) == wanted)
         return {row.seed: row for row in sorted(found, key=lambda row: row.seed) if row.seed in seeds}
 
     def check_seeds_storable(self, seeds: range) -> None:
@@ -175,14 +174,19 @@ def _read_complete_rows(path: Path) -> tuple[int, list[Row]]:
     if not whole and not data.startswith(_ROW_BEGINS[: len(data)]):
         raise BadResultsError(f"{path} does not contain campaign results")
     try:
-        return len(whole), [msgspec.json.decode(line, type=Row) for line in whole.splitlines()]
+        return len(whole), [_convert_row(msgspec.json.decode(line, type=dict)) for line in whole.splitlines()]
     except msgspec.MsgspecError as error:
         raise BadResultsError(f"{path} does not contain campaign results: {error}") from error
 
 
+def _convert_row(stored: dict[str, object]) -> Row:
+    """Return a stored row. Up to 0.5.0, the column ``release`` was called ``profile``."""
+    return msgspec.convert({"release": stored.get("profile")} | stored, Row)
+
+
 def _read_parquet(path: Path) -> list[Row]:
     try:
-        return msgspec.convert(_import_parquet().read(path), list[Row])
+        return [_convert_row(each) for each in _import_parquet().read(path)]
     except (ValueError, OSError, msgspec.MsgspecError) as error:
         what = str(error).partition("\n")[0]
         raise BadResultsError(f"{path} does not contain campaign results: {what}") from error

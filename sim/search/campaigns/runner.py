@@ -9,26 +9,25 @@ from refjs.search.loop import play_each
 from sim.analysis.waits import longest_waits
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import collect_garbage, complete, generate_plan, run, with_profile
+from sim.scenarios.scenario import collect_garbage, complete, generate_plan, run, with_release
 from sim.search.campaigns.results import Row, plan_digest, scenario_code_digest
 from sim.search.workers import open_workers
-from sim.world.releases import Release
 
 
-def play(name: str, seed: int, profile: Release | None = None, plan: Plan | None = None) -> Row:
-    """Run one seed of the named scenario. If ``profile`` is given, the servers imitate that release.
+def play(name: str, seed: int, release: str | None = None, plan: Plan | None = None) -> Row:
+    """Run one seed of the named scenario. If ``release`` is given, the servers imitate that release.
 
     If ``plan`` is given, the seed determines only the random delays.
     """
     scenario = scenario_named(name)
     collect_garbage()
     chosen = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
-    outcome = run(scenario, seed, with_profile(chosen, profile))
+    outcome = run(scenario, seed, with_release(chosen, release))
     waited = longest_waits(outcome.history)
     bad = [verdict for verdict in outcome.result.verdicts if not verdict.ok]
     return Row(
         scenario=name,
-        profile=profile,
+        release=release,
         seed=seed,
         kind=outcome.result.kind,
         violated=tuple(verdict.property_id for verdict in bad),
@@ -48,16 +47,16 @@ def campaign(
     name: str,
     seeds: Iterable[int],
     *,
-    profile: Release | None = None,
+    release: str | None = None,
     jobs: int | None = None,
     scheduler: str = "",
     plan: Plan | None = None,
 ) -> Generator[Row]:
     """Run every seed and yield the results in completion order. Closing the generator cancels the remaining runs.
 
-    ``profile`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of
+    ``release`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of
     processes, or None for one process per core. If ``scheduler`` is set, the runs execute on the Dask cluster at that
     address. Raises ``ClusterError`` if the Dask cluster is unusable. If ``plan`` is given, every seed runs that plan.
     """
-    with open_workers(partial(play, name, profile=profile, plan=plan), jobs, scheduler) as workers:
+    with open_workers(partial(play, name, release=release, plan=plan), jobs, scheduler) as workers:
         yield from play_each(workers, seeds)

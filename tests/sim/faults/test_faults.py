@@ -77,7 +77,7 @@ def test_every_fault_round_trips_and_has_a_unique_description() -> None:
         faults.RollingRestart: {"targets": ("n1", "n2")},
         faults.Swizzle: {"order": ("n1", "n2"), "back": ("n2", "n1")},
         faults.SlowClient: {"client": "p1"},
-        faults.Upgrade: {"targets": ("n1", "n2"), "profile": Release.NATS_2_15},
+        faults.Upgrade: {"targets": ("n1", "n2"), "release": Release.NATS_2_15},
         faults.Reshape: {"members": ("n1",)},
     }
     kinds = get_args(Fault)

@@ -7,7 +7,7 @@ import pytest
 from benchmarks.generated import put
 from benchmarks.whatif import COMPARED, PAGE, load, predict, table
 from sim.whatif.failures import FAILURES
-from sim.whatif.report import COMPARED_VERSION
+from sim.whatif.report import COMPARED_RELEASE
 from sim.whatif.trials import figure_or_infinity, summarise_impacts
 from tests.support.manual import sections
 
@@ -26,7 +26,7 @@ def test_failures_marked_as_compared_have_real_measurements() -> None:
     measured = load()
 
     assert [(row.configuration, row.failure) for row in measured.rows] == list(COMPARED)
-    assert measured.version == COMPARED_VERSION
+    assert measured.version == COMPARED_RELEASE
     assert sum(len(row.real) for row in measured.rows) >= 30
 
 

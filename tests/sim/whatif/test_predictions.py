@@ -98,7 +98,7 @@ def test_text_report_names_the_model_and_the_settings(tmp_path: Path, capsys: py
         assert expected in text
 
 
-@pytest.mark.parametrize("words", [["--failure", "flood"], ["--release", "safe"], ["missing.conf"]])
+@pytest.mark.parametrize("words", [["--failure", "flood"], ["--release", "2.9"], ["missing.conf"]])
 def test_bad_arguments_exit_with_code_2(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     """The error is one line."""
     assert main(["sim", "whatif", *words]) == 2
