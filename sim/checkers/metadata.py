@@ -31,7 +31,8 @@ _TAKEN: Final = "already"
 def check_creations_persist(evidence: Evidence) -> Verdict:
     """M1: check that every stream and consumer that was created and never deleted is listed at the end of the run.
 
-    Every live server must list each stream. A consumer only has to be listed by the servers that hold its stream.
+    Every live server must list each stream of its JetStream domain. A consumer only has to be listed by the servers
+    that hold its stream.
     """
     findings: list[Finding] = []
     created = {
@@ -190,7 +191,10 @@ def _is_ordered_consumer(request: Request) -> bool:
 
 def _should_server_list_name(evidence: Evidence, server: str, name: str) -> bool:
     stream, _, consumer = name.partition("/")
-    return not consumer or server in evidence.placed.get(stream, (server,))
+    setup, holders = (evidence.plan and evidence.plan.setup) or Setup(), evidence.placed.get(stream, (server,))
+    if consumer:
+        return server in holders
+    return not holders or setup.find_domain(server) == setup.find_domain(holders[0])
 
 
 def _deletion_targets(evidence: Evidence) -> set[str]:

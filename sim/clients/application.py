@@ -12,6 +12,7 @@ from refjs.core.wire.client import MsgReceived
 from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered
+from sim.plans.locations import Locations
 from sim.world.scheduler import Scheduler
 from sim.world.settings import TraceSettings
 from sim.world.world import EPOCH_NS
@@ -69,17 +70,24 @@ class Application:
     """Controls the simulated servers. The value is ``None`` if the clients connect to real servers."""
     epoch_ns: Nanos = EPOCH_NS
     """The wall-clock time at the start of the run."""
+    locations: Locations | None = None
+    """Where the clients and the streams are. Without it, every client uses all ``servers``."""
 
     def create_session(self, name: str, ready: Callable[[], None], first: int = 0) -> Session:
         """Return a new session that first connects to the server at index ``first``."""
-        first %= len(self.servers)
-        servers, repeated = (
-            self.servers[first:] + self.servers[:first],
-            partial(self._record_duplicate_if_no_faults, name),
-        )
+        start = first % len(self.servers)
+        servers = self.servers[start:] + self.servers[:start]
+        if self.locations is not None:
+            servers = self.locations.list_servers(name, first)
+        repeated = partial(self._record_duplicate_if_no_faults, name)
         session = Session(self.world, self.dialer, name, servers, ready, repeated)
-        session.watcher = self.history.note_received
+        session.watcher, session.domains = self.history.note_received, self.domains
         return session
+
+    @property
+    def domains(self) -> dict[str, str]:
+        """The JetStream domain of each stream, if there are leaf nodes."""
+        return {} if self.locations is None else self.locations.domains
 
     def _record_duplicate_if_no_faults(self, client: str, subject: bytes, answer: MsgReceived) -> None:
         """Record a duplicate response to a request, unless a fault or a leader change has occurred.

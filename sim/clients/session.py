@@ -29,6 +29,7 @@ CONNECT_TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 RECONNECT_NS: Final[Nanos] = 250 * MILLISECOND
 NO_RESPONDERS: Final = b"NATS/1.0 503"
 _REQUESTS_SID: Final = b"1"
+_API: Final = b"$JS.API."
 
 
 @unique
@@ -89,6 +90,7 @@ class Session:
         "_subjects",
         "_world",
         "connected_to",
+        "domains",
         "login",
         "name",
         "watcher",
@@ -112,6 +114,8 @@ class Session:
         self._subjects: dict[Subject, Subject] = {}
         """The subject of each request, by its inbox."""
         self.connected_to = ""
+        self.domains: dict[str, str] = {}
+        """The JetStream domain to which the API requests about each stream are sent."""
         self.login = b""
         """Additional CONNECT options, as a JSON fragment with a leading comma."""
         self._world = world
@@ -200,9 +204,17 @@ class Session:
 
     def publish(self, subject: Subject, payload: bytes, reply: Subject = b"", headers: bytes = b"") -> None:
         """Publish a message. The message is dropped if the session is not connected."""
+        if self.domains and subject.startswith(_API):
+            subject = self._address_domain(subject.removeprefix(_API))
         self._send_or_buffer(
             wire.hpub(subject, headers, payload, reply) if headers else wire.pub(subject, payload, reply)
         )
+
+    def _address_domain(self, request: Subject) -> Subject:
+        for token in request.decode().split(".")[2:]:
+            if token in self.domains:
+                return b"$JS.%b.API.%b" % (self.domains[token].encode(), request)
+        return _API + request
 
     def request(
         self,

@@ -7,7 +7,7 @@ consumer exists.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, assert_never, final
 
@@ -131,7 +131,7 @@ class Workload:
     def _run_action(self, action: Action) -> None:
         match action:
             case AddStream():
-                config = stream_config_of(action)
+                config = stream_config_of(action, self._app.domains)
                 self._configs[action.stream] = config
                 self._queue_setup_request(f"STREAM.CREATE.{action.stream}", config, action.stream)
             case AddConsumer():
@@ -349,13 +349,22 @@ def _build_consumer_request(
     return f"CONSUMER.DURABLE.CREATE.{action.stream}.{action.consumer}", request
 
 
-def stream_config_of(action: AddStream) -> dict[str, object]:
-    """Return the configuration of the stream that an ``AddStream`` action creates."""
+def stream_config_of(action: AddStream, domains: Mapping[str, str] | None = None) -> dict[str, object]:
+    """Return the configuration of the stream that an ``AddStream`` action creates.
+
+    ``domains`` has the JetStream domain of each stream, if there are leaf nodes.
+    """
+
+    def refer_to_origin(name: str) -> dict[str, object]:
+        if not domains or name not in domains or domains[name] == domains[action.stream]:
+            return {"name": name}
+        return {"name": name, "external": {"api": f"$JS.{domains[name]}.API"}}
+
     config: dict[str, object] = {"name": action.stream, "storage": "file", "num_replicas": action.replicas}
     if action.mirror:
-        config["mirror"] = {"name": action.mirror}
+        config["mirror"] = refer_to_origin(action.mirror)
     elif action.sources:
-        config["sources"] = [{"name": name} for name in action.sources]
+        config["sources"] = [refer_to_origin(name) for name in action.sources]
     else:
         config["subjects"] = [f"{action.stream.lower()}.>"]
     return config | action.config

@@ -128,7 +128,8 @@ class Member(Machine[MemberEvent]):
         self._audit_in = _LOOKS if self.server.disk.list("") else 0
         if me in self._cluster.names:
             inject_recovery_bugs(self.server.disk, META, tuple(self._cluster.names), profile)
-        self.port.without_power = self._route_port.is_silent = False
+        self.port.open()
+        self._route_port.is_silent = False
         disk, keys = self.server.disk, self.configuration.keys
         crypto, outside = None, None
         if self._cluster.tenants is not None:

@@ -16,9 +16,11 @@ from refjs.core.account.config import (
     UserConfig,
 )
 from refjs.core.engine.events import SecurityChanged
+from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import MILLISECOND
 from sim.deployments.keys import Keys
+from sim.deployments.leaf_port import PORT
 from sim.deployments.small_sizes import build_sizes, build_turn_limits
 from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings, TraceSettings
 from sim.world.setup import Setup
@@ -64,6 +66,7 @@ class Configuration:
             sync_interval=server.sync_interval_ms * MILLISECOND or setup.sync_interval_ns or _DEFAULT_SYNC_INTERVAL,
             defers_fsync=self.defers_fsync,
             unique_tag=setup.unique_tag,
+            domain=setup.find_domain(name),
         )
         return ServerOptions(
             name=name,
@@ -78,6 +81,8 @@ class Configuration:
         """Return the options that ``refjs serve`` would give its broker, with the sizes of the run."""
         options, small = build_broker_options(configured), self._setup.small_sizes
         options.turn, options.sizes = build_turn_limits(small), build_sizes(small)
+        if self._setup.leaf_nodes:
+            options.leaf = LeafOptions(port=PORT)
         if self.trace_settings is not None:
             options.security, options.bounds = self.trace_settings.security, self.trace_settings.bounds
         return options

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from typing import Final, Protocol, final
+from typing import Final, final
 
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.events import ConnectionClosed, ConnectionOpened, Received
@@ -14,11 +14,13 @@ from sim.clients.application import Application
 from sim.clients.session import Caller
 from sim.clients.workload import Workload
 from sim.deployments import final_state
+from sim.deployments.leaf_port import LeafPort, Listening
 from sim.deployments.monitor import Monitor
 from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark
 from sim.plans.actions import Action, Play
+from sim.plans.locations import Locations
 from sim.world.disk import Fate
 from sim.world.network import Network
 from sim.world.server import ProcessState
@@ -31,28 +33,35 @@ _COUNT_EVERY_NS: Final = 2 * SECOND
 """The interval at which each server's stream counters are recorded."""
 
 
-class Process(Protocol):
-    """The server process that listens on a port."""
-
-    @property
-    def life(self) -> ProcessState:
-        """Whether the process is running, paused or down."""
-
-    def receive(self, event: ConnectionOpened | Received | ConnectionClosed, /) -> None:
-        """Deliver a connection event to the process."""
-
-
 @final
 class Port:
     """A server's client port, which tracks the open connections and keeps a protocol parser for each."""
 
-    def __init__(self, server: Process) -> None:
+    def __init__(self, server: Listening) -> None:
         self._server = server
         self._connections: dict[ConnId, TcpConnection] = {}
         self._numbers: dict[TcpConnection, ConnId] = {}
         self._parsers: dict[ConnId, Parser] = {}
         self._last = 0
         self.without_power = False
+        self.leaves: LeafPort | None = None
+        """The server's leaf node connections, if the deployment has leaf nodes."""
+
+    def open(self) -> None:
+        """Listen, because the process has started."""
+        self.without_power = False
+        if self.leaves is not None:
+            self.leaves.open()
+
+    def add_leaf_port(self, world: World, network: Network) -> LeafPort:
+        """Let the server have leaf node connections."""
+        rng = world.stream(f"leaf port {self._server.name}")
+        self.leaves = LeafPort(world, network, self._server, rng, self._number_connection)
+        return self.leaves
+
+    def _number_connection(self) -> ConnId:
+        self._last += 1
+        return ConnId(self._last)
 
     def accept(self, connection: TcpConnection) -> bool:
         """Accept a connection unless the server is down.
@@ -61,8 +70,7 @@ class Port:
         """
         if self._server.life is ProcessState.DOWN:
             return False
-        self._last += 1
-        number = ConnId(self._last)
+        number = self._number_connection()
         self._connections[number] = connection
         self._numbers[connection] = number
         self._parsers[number] = Parser()
@@ -90,6 +98,8 @@ class Port:
         connection = self._connections.get(number)
         if connection is not None:
             connection.send_to_client(data)
+        elif self.leaves is not None:
+            self.leaves.send(number, data)
 
     def close_connection(self, number: ConnId) -> None:
         """Close a connection at the server's request, and deliver ``ConnectionClosed`` to the server."""
@@ -98,6 +108,8 @@ class Port:
             self._remove_connection(connection)
             connection.close_from_server()
             self._server.receive(ConnectionClosed(number))
+        elif self.leaves is not None:
+            self.leaves.close_connection(number)
 
     def drop_all_connections(self, *, power: bool) -> None:
         """Drop all client connections. If ``power`` is true, the power has failed, so clients are not notified."""
@@ -107,6 +119,8 @@ class Port:
                 connection.drop_silently()
             else:
                 connection.close_from_server()
+        if self.leaves is not None:
+            self.leaves.drop_all_connections(power=power)
         self.without_power = power
 
     def _remove_connection(self, connection: TcpConnection) -> ConnId:
@@ -126,7 +140,10 @@ class Served(ABC):
         self._world = world
         self._network = network
         self._monitor = Monitor(history)
-        self._app = Application(world, self, history, setup.server_names, self)
+        self.locations = Locations(setup, actions)
+        self.leaves: dict[str, Served] = {}
+        """The leaf nodes of which this deployment is the hub."""
+        self._app = Application(world, self, history, setup.server_names, self, locations=self.locations)
         self._workload = Workload(self._app, actions)
         self._backends = {name: [name] for name in setup.server_names}
         """The servers behind each address that clients connect to, in round-robin order."""
@@ -154,6 +171,17 @@ class Served(ABC):
             host.start()
         self._workload.start()
         self._record_stream_counters()
+        for leaf in self.leaves.values():
+            leaf.hosts[0].start()
+            leaf._record_stream_counters()  # noqa: SLF001 - the same class
+
+    def attach_leaf_node(self, leaf: Served) -> None:
+        """Make a standalone server a leaf node of this deployment, before either starts."""
+        ports = [self._client_port(host.name) for host in self.hosts]
+        hubs = [port.leaves or port.add_leaf_port(self._world, self._network) for port in ports]
+        name = leaf.hosts[0].name
+        leaf._client_port(name).add_leaf_port(self._world, self._network).hubs = hubs
+        self.leaves[name], self._backends[name] = leaf, [name]
 
     def finish(self) -> None:
         """Stop publishers from sending new messages. Workers keep running."""
@@ -172,7 +200,8 @@ class Served(ABC):
         backends = self._backends[address]
         server = backends[0]
         self._backends[address] = [*backends[1:], server]
-        connection = TcpConnection(self._network, caller, self._client_port(server), endpoint, server)
+        port = self.leaves.get(server, self)._client_port(server)  # noqa: SLF001 - the same class
+        connection = TcpConnection(self._network, caller, port, endpoint, server)
         connection.capture = self.history.capture
         return connection
 
@@ -217,6 +246,10 @@ class Served(ABC):
             if broker.jetstream is not None
             and any(host.leading for each in broker.jetstream.streams.values() for host in each.hosts.values())
         ]
+
+    @abstractmethod
+    def observe(self) -> None:
+        """Record and audit the final state of every running server."""
 
     @abstractmethod
     def compare_replicas(self) -> None:

@@ -203,7 +203,7 @@ class JetStreamCluster(Served):
         self._machines[name] = self._build_member(name)
         self._machines[name].configuration.apply_settings(self._account)
         shared = [backends for backends in self._backends.values() if instead_of in backends]
-        backends = shared[0] if shared else min(self._backends.values(), key=len)
+        backends = shared[0] if shared else min([self._backends[each] for each in self.names], key=len)
         if instead_of in self._gone:  # reusing the address resets the old server's connections
             self._client_port(instead_of).without_power = False
         backends[:] = [name, *[each for each in backends if each not in self._gone]]

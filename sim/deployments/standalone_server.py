@@ -82,7 +82,7 @@ class _Machine(Machine[Event]):
         self._rng = rng
 
     def boot(self, now: Nanos) -> None:
-        self.port.without_power = False
+        self.port.open()
         self._steps, self._last_promises = 0, {}
         self._replies = DurableReplies(self._auditor, self._store)
         self.configuration.defers_fsync = not self._sync_always or self._server.disk.is_lax
@@ -184,7 +184,7 @@ class _Machine(Machine[Event]):
 class StandaloneServer(Served):
     """A deployment that consists of one standalone server."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the common deployment arguments plus its own options
         self,
         world: World,
         network: Network,
@@ -193,11 +193,13 @@ class StandaloneServer(Served):
         actions: tuple[Action, ...],
         *,
         sync_always: bool = True,
+        leaf_node: str = "",
     ) -> None:
+        """Build the only server of ``setup``, or the given one of its leaf nodes."""
         super().__init__(world, network, history, setup, actions)
-        if setup.servers != 1:
+        if setup.servers != 1 and not leaf_node:
             raise BadPlanError("this scenario runs one standalone server; set `servers: 1` in the plan's setup")
-        (name,) = setup.server_names
+        name = leaf_node or setup.server_names[0]
         rng = world.stream(f"server {name}")
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
         self._auditor = Auditor(history)

@@ -1,8 +1,8 @@
 """The faults that can be injected into a simulated cluster. Each fault is a small data class that can describe itself.
 
-Times are whole milliseconds since the start of the run. A target is either a server name or ``leader``. The target
-``leader`` means the leader of the workload's Raft group when the fault starts. If that group has no leader, the target
-is the first server that is up.
+Times are whole milliseconds since the start of the run. A target is the name of a server, a leaf node, a site or a
+region, or ``leader``. A site or a region stands for all its servers. The target ``leader`` means the leader of the
+workload's Raft group when the fault starts. If that group has no leader, the target is the first server that is up.
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ from sim.histories.records import Mark
 from sim.limits import Millis
 from sim.world.network import Pair, between, both_ways
 from sim.world.setup import Ppm
+from sim.world.sites import select_sites
 
 
 @final
@@ -20,6 +21,7 @@ class Partition(FaultBase, tag="partition", frozen=True):
     """The ``isolated`` servers are partitioned from all other servers, and from clients if ``clients`` is true.
 
     For an asymmetric partition, ``hears`` lets the isolated servers still receive, and ``heard`` lets them still send.
+    A site is cut off as a whole: its servers and its clients reach only each other.
     """
 
     isolated: Targets = (LEADER,)
@@ -39,8 +41,10 @@ class Partition(FaultBase, tag="partition", frozen=True):
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.resolve(self.isolated)
         isolated, others = [host.name for host in hosts], context.others(hosts)
-        if self.clients:
-            others += context.deployment.clients
+        near = context.list_clients_at(self.isolated)
+        if self.clients or select_sites(context.sites, self.isolated):
+            isolated += near
+            others += [client for client in context.deployment.clients if client not in near]
         pairs = ([] if self.heard else between(isolated, others)) + ([] if self.hears else between(others, isolated))
         return cut_links(context, hosts, pairs)
 
@@ -58,7 +62,8 @@ class Bridge(FaultBase, tag="bridge", frozen=True):
         return f"the cluster splits in two, and only {self.target} can reach both halves"
 
     def inject(self, context: FaultContext) -> Heal:
-        others = context.others(context.resolve([self.target]))
+        bridge = context.resolve([self.target])
+        others = [host.name for host in context.deployment.hosts if host not in bridge]
         half = len(others) // 2
         return cut_links(context, context.resolve(others), both_ways(others[:half], others[half:]))
 
@@ -175,7 +180,7 @@ class SlowClient(FaultBase, tag="slow_client", frozen=True):
         return f"traffic to and from client {self.client} is delayed by {self.delay_ms} ms"
 
     def inject(self, context: FaultContext) -> Heal:
-        pairs = both_ways([self.client], [host.name for host in context.deployment.hosts])
+        pairs = both_ways([self.client], [host.name for host in context.hosts])
         context.history.mark(Mark.STRUCK, detail=f"slow client {self.client}")
         context.network.slow(pairs, self.delay_ms * MILLISECOND)
 

@@ -34,7 +34,13 @@ class Kill(FaultBase, tag="kill", frozen=True):
         hosts = context.resolve([self.target])
         for host in hosts:
             context.kill(host, self)
-        return partial(context.bring_back, hosts, self)
+        reconnect = context.disconnect_clients_at([self.target])
+
+        def heal() -> None:
+            reconnect()
+            context.bring_back(hosts, self)
+
+        return heal
 
 
 @final
@@ -68,9 +74,10 @@ class PowerFailure(FaultBase, tag="power_failure", frozen=True):
                 host.cut_in_write(self.writes - 1, cut)
             else:
                 cut()
-        return partial(self._restart_servers, context, hosts)
+        return partial(self._restart_servers, context, hosts, context.disconnect_clients_at(self.targets))
 
-    def _restart_servers(self, context: FaultContext, hosts: list[Host]) -> None:
+    def _restart_servers(self, context: FaultContext, hosts: list[Host], reconnect: Heal) -> None:
+        reconnect()
         for host in hosts:
             host.disk.left = -1
         context.bring_back(hosts, self)
@@ -213,7 +220,7 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
     def _restart_with_new_release(self, context: FaultContext, host: Host) -> None:
         context.kill(host, self)
         context.record_injected([host], f"becomes {self.release}")
-        context.deployment.reinstall(host.name, self.release)
+        context.find_owner(host).reinstall(host.name, self.release)
         context.after_ms(self.down_ms, partial(context.bring_back, [host], self))
 
 
@@ -269,7 +276,7 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
     def _restart_with_settings(self, context: FaultContext, host: Host, settings: ServerSettings, detail: str) -> None:
         context.kill(host, self)
         context.record_injected([host], detail)
-        context.deployment.configure(host.name, settings)
+        context.find_owner(host).configure(host.name, settings)
         context.after_ms(self.down_ms, partial(context.bring_back, [host], self))
 
 
@@ -295,7 +302,7 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
         hosts = context.resolve(self.targets)
         for host in hosts:
             context.kill(host, self)
-            context.deployment.configure(host.name, NewKey())
+            context.find_owner(host).configure(host.name, NewKey())
         context.record_injected(hosts, "a new key")
         return partial(self._restart_hosts_with_power_cut, context, hosts)
 
@@ -383,7 +390,7 @@ class LameDuck(FaultBase, tag="lame_duck", frozen=True):
         context.record_injected(hosts, "lame duck")
         for host in hosts:
             if host.life is ProcessState.RUNNING:
-                context.deployment.retire(host.name)
+                context.find_owner(host).retire(host.name)
             if self.grace_ms < self.lasting_ms:  # Otherwise healing stops the server, and no later kill is allowed.
                 context.after_ms(self.grace_ms, partial(context.kill, host, self))
 

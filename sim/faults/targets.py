@@ -26,6 +26,7 @@ from sim.world.network import Network, Pair, both_ways
 from sim.world.server import ProcessState
 from sim.world.settings import Settings
 from sim.world.setup import Weather
+from sim.world.sites import Site, replace_sites_with_servers, select_sites
 from sim.world.world import Action, World
 
 LEADER: Final = "leader"
@@ -177,6 +178,18 @@ class FaultContext:
     """Maps each changed setting to its restore function, followed by the changes that are still active."""
     owed: list[Action] = field(default_factory=list)
     """The scheduled actions that must run when all faults are healed, if they have not run by then."""
+    leaves: Sequence[Deployment] = ()
+    """The leaf nodes of which ``deployment`` is the hub."""
+    sites: tuple[Site, ...] = ()
+
+    @property
+    def hosts(self) -> list[Host]:
+        """The servers of the deployment, followed by its leaf nodes."""
+        return [host for part in (self.deployment, *self.leaves) for host in part.hosts]
+
+    def find_owner(self, host: Host) -> Deployment:
+        """Return the deployment through which a server is configured."""
+        return next((leaf for leaf in self.leaves if host in leaf.hosts), self.deployment)
 
     @property
     def cluster(self) -> Operated:
@@ -188,8 +201,18 @@ class FaultContext:
 
     def resolve(self, targets: Iterable[str]) -> list[Host]:
         """Return the distinct servers that ``targets`` refers to, in name order."""
-        names = {self.leader() if target == LEADER else target for target in targets}
-        return [host for host in self.deployment.hosts if host.name in names]
+        names = {self.leader() if each == LEADER else each for each in replace_sites_with_servers(self.sites, targets)}
+        return [host for host in self.hosts if host.name in names]
+
+    def list_clients_at(self, targets: Iterable[str]) -> list[str]:
+        """Return the clients of the sites and regions among ``targets``."""
+        return [client for site in select_sites(self.sites, targets) for client in site.clients]
+
+    def disconnect_clients_at(self, targets: Iterable[str]) -> Heal:
+        """Cut off the clients of the sites and regions among ``targets``, because their site is down."""
+        pairs = both_ways(self.list_clients_at(targets), [host.name for host in self.hosts])
+        self.network.cut(pairs)
+        return lambda: self.network.heal(pairs)
 
     def leader(self) -> str | None:
         """Return the leader or, if the group has no leader, the first server that is up."""
@@ -203,7 +226,7 @@ class FaultContext:
     def others(self, hosts: Iterable[Host]) -> list[str]:
         """Return the names of all servers except ``hosts``."""
         names = {host.name for host in hosts}
-        return [host.name for host in self.deployment.hosts if host.name not in names]
+        return [host.name for host in self.hosts if host.name not in names]
 
     def links_of(self, hosts: Sequence[Host]) -> list[Pair]:
         """Return the directed links between ``hosts`` and all other servers."""

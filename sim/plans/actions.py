@@ -70,6 +70,8 @@ class AddStream(_Action, tag="add_stream", frozen=True):
     mirror: Token = ""
     sources: tuple[Token, ...] = ()
     config: dict[str, object] = {}
+    leaf_node: Token = ""
+    """The leaf node that stores the stream, such as ``leaf1``. By default, the hub stores it."""
 
 
 @final
@@ -536,7 +538,7 @@ def describe_action(action: Action) -> str:
         case AddStream():
             copied = f" of {action.mirror or ', '.join(action.sources)}" if action.mirror or action.sources else ""
             kind = "mirror" if action.mirror else "copy" if copied else "stream"
-            more = _format_config(action.config)
+            more = (action.leaf_node and f" on {action.leaf_node}") + _format_config(action.config)
             return f"the {kind} {action.stream}{copied} is created with {_format_replica_count(action.replicas)}{more}"
         case AddConsumer():
             return f"the consumer {action.consumer} is created on {action.stream}{_format_config(action.config)}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import final
 
 from simpy.events import ProcessGenerator
@@ -11,9 +12,11 @@ from sim.faults import Fault
 from sim.faults.targets import Deployment, FaultContext, Operated, Operation
 from sim.histories.history import History
 from sim.histories.records import Quieted
+from sim.plans.locations import Locations
 from sim.plans.plan import BadPlanError, Plan
 from sim.world.network import Network
 from sim.world.settings import AccountSettings
+from sim.world.setup import Setup
 from sim.world.world import World
 
 __all__ = ["Deployment", "Nemesis"]
@@ -25,10 +28,17 @@ class Nemesis:
 
     __slots__ = ("_context", "_heal", "_world")
 
-    def __init__(self, world: World, network: Network, history: History, deployment: Deployment) -> None:
+    def __init__(
+        self,
+        world: World,
+        network: Network,
+        history: History,
+        deployment: Deployment,
+        leaves: Sequence[Deployment] = (),
+    ) -> None:
         step_ns = min(host.step_ns for host in deployment.hosts)
         self._context = FaultContext(
-            world, network, history, deployment, world.stream("nemesis"), network.weather, step_ns
+            world, network, history, deployment, world.stream("nemesis"), network.weather, step_ns, leaves=leaves
         )
         self._world = world
         self._heal = self._world.event()
@@ -36,6 +46,7 @@ class Nemesis:
     def schedule_faults(self, plan: Plan) -> None:
         """Schedule the plan's faults, or raise ``BadPlanError`` if the deployment does not support one of them."""
         deployment = self._context.deployment
+        self._context.sites = Locations(plan.setup or Setup(), plan.clients or ()).sites
         for fault in plan.faults:
             if isinstance(fault, Operation) and not isinstance(deployment, Operated):
                 raise BadPlanError(f"the fault at {fault.at_ms} ms needs a cluster of JetStream servers")
@@ -50,7 +61,7 @@ class Nemesis:
         self._heal.succeed()
         yield self._world.all_of(faults)
         self._context.is_over = True
-        for host in self._context.deployment.hosts:
+        for host in self._context.hosts:
             self._context.start(host)
         while self._context.owed:
             self._context.owed[0]()

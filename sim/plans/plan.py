@@ -55,8 +55,10 @@ from sim.plans.actions import (
     describe_action,
 )
 from sim.plans.renamed_scenarios import SMALL_SCENARIOS, find_current_scenario_name
+from sim.plans.site_checks import find_site_problems
 from sim.plans.trace_files import BadTraceError, embed_traces
 from sim.world.setup import ALL_SIZES, Setup, SizeGroup, server_name
+from sim.world.sites import list_places
 from sim.world.topology import Shape
 
 _HEADER: Final = (
@@ -89,6 +91,9 @@ _SELDOM: Final = (
     "sync_interval",
     "exact_clocks",
     "small_sizes",
+    "leaf_nodes",
+    "sites",
+    "links",
 )
 """The setup fields that are written to a plan only if they are set."""
 
@@ -258,6 +263,8 @@ def in_words(plan: Plan) -> list[str]:
 
 def check(plan: Plan) -> None:
     """Raise ``BadPlanError`` if a plan names an unknown server or client, or contains an invalid request."""
+    for problem in find_site_problems(plan.setup or Setup(), plan.clients or (), plan.faults):
+        raise BadPlanError(problem)
     _check_server_names(plan)
     _check_client_names(plan)
     _check_cross_field_limits(plan)
@@ -277,7 +284,8 @@ def _check_cross_field_limits(plan: Plan) -> None:
 
 
 def _check_server_names(plan: Plan) -> None:
-    servers = plan.server_names
+    setup = plan.setup or Setup()
+    servers = (*plan.server_names, *setup.leaf_node_names, *list_places(setup.sites))
     known = {LEADER, *servers}
     for fault in plan.faults:
         for target in targets(fault):
@@ -293,7 +301,7 @@ def _check_server_names(plan: Plan) -> None:
 def _check_client_names(plan: Plan) -> None:
     actions = plan.clients or ()
     clients = client_names(actions)
-    taken = {ADMINISTRATOR, *plan.server_names} & {*clients}
+    taken = {ADMINISTRATOR, *plan.server_names, *(plan.setup or Setup()).leaf_node_names} & {*clients}
     if taken:
         raise BadPlanError(f"no client can be called {min(taken)!r}: a server or the administrator has that name")
     named = [("fault", fault.at_ms, client) for fault in plan.faults for client in fault.named_clients()]

@@ -20,6 +20,7 @@ from sim.histories.file_change import FileChange
 from sim.histories.history import History
 from sim.histories.records import Failed, Mark, Outcome
 from sim.plans.actions import Action
+from sim.plans.locations import Locations
 from sim.real.fleet import Fleet
 from sim.real.monitoring import Monitor
 from sim.real.playable import with_allow_direct
@@ -39,7 +40,14 @@ class RealCluster:
         self.refusals: dict[str, str] = {}
         """The last error of each kind of operator request, or an empty string if one such request succeeded."""
         self.monitor = Monitor(live, history, is_cluster=fleet.is_cluster)
-        app = Application(live, self, history, fleet.setup.server_names, epoch_ns=live.epoch_ns)
+        app = Application(
+            live,
+            self,
+            history,
+            fleet.setup.server_names,
+            epoch_ns=live.epoch_ns,
+            locations=Locations(fleet.setup, actions),
+        )
         self.workload = Workload(app, with_allow_direct(actions))
         self.file_changes: dict[tuple[Nanos, str], list[FileChange]] = {}
         """The damage that faults have done, by time and server."""

@@ -15,7 +15,7 @@ from refjs.testing.route_proxy import Carry, Deliver, RouteRelay
 from refjs.testing.sockets import LOOPBACK, Connection, Poller
 from sim.clients.real_time import Live
 from sim.faults import Ambush
-from sim.plans.actions import ADMINISTRATOR, client_names
+from sim.plans.locations import Locations
 from sim.plans.plan import Plan
 from sim.real.configuration import Tuning, render_server_config
 from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch_monitoring_page
@@ -26,7 +26,6 @@ from sim.world.network import Network
 from sim.world.server import ProcessState
 from sim.world.settings import ServerSettings
 from sim.world.setup import Setup, server_name
-from sim.world.topology import build
 from sim.world.world import NEVER, World
 
 START_NS: Final[Nanos] = 60 * SECOND
@@ -79,8 +78,8 @@ class Fleet:
 
     def prepare_network(self, plan: Plan) -> None:
         """Create the event queue and the network for a plan. Existing routes are closed, and reconnect through it."""
-        setup, endpoints = self.setup, (ADMINISTRATOR, *client_names(plan.clients or ()))
-        topology = build(setup.shape, plan.server_names, endpoints, setup.latency_ns)
+        setup = self.setup
+        topology = Locations(setup, plan.clients or ()).build_topology(plan.server_names)
         with self.relay.block_all_routes():
             self.world = World(plan.seed or 0)
             self.network = Network(self.world, topology, setup.weather)

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import process_time
-from typing import Final, Protocol, final
+from typing import Final, Protocol, cast, final
 
 import msgspec
 from simpy.events import ProcessGenerator
@@ -19,11 +19,14 @@ from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 from refjs.support.release_names import REFJS
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
+from sim.deployments.deployment import Served
 from sim.deployments.profiles import build_profile
+from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
-from sim.plans.actions import ADMINISTRATOR, Action, client_names, default_workload
+from sim.plans.actions import Action, client_names, default_workload
+from sim.plans.locations import Locations
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
 from sim.scenarios.crashes import record_from_exception
@@ -33,7 +36,6 @@ from sim.scenarios.watchdog import raise_if_stalled
 from sim.world.capture import Capture
 from sim.world.network import Network
 from sim.world.setup import Setup
-from sim.world.topology import build
 from sim.world.world import StuckError, World
 
 DRAIN_NS: Final[Nanos] = 5 * SECOND
@@ -199,7 +201,7 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
 
     The durability properties R8 and R13 are skipped if the servers acknowledge before fsync, by release or setting. A
     run with early acknowledgements then fails only if they cause real harm, such as lost messages. The time
-    limits of L6 apply only to refjs's own elections.
+    limits of L6 apply only to refjs's own elections, and to clients that can reach the whole cluster.
     """
     setup = plan.setup or scenario.setup
     first, properties = setup.release, scenario.properties
@@ -208,7 +210,7 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     if scenario.only_if_survivable and not assess_survivability(plan, setup).survivable:
         properties = tuple(each for each in properties if each not in scenario.only_if_survivable)
     releases = {first or REFJS, *(fault.release for fault in plan.faults if isinstance(fault, Upgrade))}
-    if releases != {REFJS}:
+    if releases != {REFJS} or setup.leaf_nodes or any(site.clients for site in setup.sites):
         properties = tuple(each for each in properties if each != "L6")
     changes = (fault.sync_interval_ms * MILLISECOND for fault in plan.faults if isinstance(fault, Reconfigure))
     intervals = {setup.sync_interval_ns, *filter(None, changes)}
@@ -245,21 +247,25 @@ def collect_garbage() -> None:
 def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tuple[Network, Cluster]:
     """Build the network and the servers of a plan without starting them."""
     setup, actions = plan.setup or Setup(), plan.clients or ()
-    others = (ADMINISTRATOR, *client_names(actions), *setup.names_without_jetstream)
-    topology = build(setup.shape, plan.server_names, others, setup.latency_ns)
-    network = Network(world, topology, setup.weather)
-    return network, scenario.deploy(world, network, history, setup, actions)
+    network = Network(world, Locations(setup, actions).build_topology(plan.server_names), setup.weather)
+    cluster = scenario.deploy(world, network, history, setup, actions)
+    for name in setup.leaf_node_names:
+        if not isinstance(cluster, Served):
+            raise BadPlanError("this scenario has no JetStream servers that could be a hub; remove `leaf_nodes`")
+        cluster.attach_leaf_node(StandaloneServer(world, network, history, setup, (), leaf_node=name))
+    return network, cluster
 
 
 def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
     """Execute the plan and record its history."""
     setup = plan.setup or Setup()
     network, cluster = deploy(scenario, world, history, plan)
-    for host in cluster.hosts:
+    leaves = [cast("Cluster", each) for each in cluster.leaves.values()] if isinstance(cluster, Served) else []
+    for host in (host for part in (cluster, *leaves) for host in part.hosts):
         host.step_ns = setup.step_us * MICROSECOND
-    cast = setup.server_names, client_names(plan.clients or ()), cluster.consumers
-    history.add(Began(scenario.name, world.seed, *cast, plan=plan.as_data(), tags=plan.tags()))
-    Nemesis(world, network, history, cluster).schedule_faults(plan)
+    names = setup.server_names + setup.leaf_node_names, client_names(plan.clients or ()), cluster.consumers
+    history.add(Began(scenario.name, world.seed, *names, plan=plan.as_data(), tags=plan.tags()))
+    Nemesis(world, network, history, cluster, leaves).schedule_faults(plan)
     cluster.start()
     for process in scenario.processes:
         world.process(process(world, cluster))
@@ -268,12 +274,13 @@ def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan
         world.run_until(max(end - DRAIN_NS, plan.heal_ms * MILLISECOND + 1))
         cluster.finish()
         world.run_until(end)
-    cluster.observe()
+    for part in (cluster, *leaves):
+        part.observe()
     undone = cluster.undone()
     if undone:
         history.add(Failed(world.now, "clients", tuple(undone)))
     history.add(Ended(world.now, world.actions, cluster.unseed()))
     recorded = len(history.records)
-    for host in cluster.hosts:
+    for host in (host for part in (cluster, *leaves) for host in part.hosts):
         host.kill()  # Killing a server frees most of its memory.
     del history.records[recorded:]

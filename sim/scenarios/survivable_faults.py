@@ -39,6 +39,7 @@ from sim.faults import (
 from sim.plans.actions import AddStream, Meddle, Scale, Send, Vary
 from sim.plans.plan import Plan
 from sim.world.setup import Setup
+from sim.world.sites import replace_sites_with_servers
 
 _SILENT: Final = "{who} loses the fsynced end of a file, which looks like a write interrupted by a crash"
 _BYZANTINE: Final = "{who} restarts with a stale block in a file, which may be indistinguishable from current data"
@@ -64,7 +65,7 @@ def assess_survivability(plan: Plan, setup: Setup) -> Cover:
     replicas += [1 for action in plan.clients or () if isinstance(action, Meddle)]
     of_streams = tuple(fault for fault in plan.faults if not _affects_only_metadata(fault))
     for faults, members in ((_merge_decommissions(plan.faults), servers), (of_streams, min([servers, *replicas]))):
-        damaged, quorum = _damaged_servers(faults, replace(plan, setup=setup).server_names), members // 2 + 1
+        damaged, quorum = _damaged_servers(faults, replace(plan, setup=setup).server_names, setup), members // 2 + 1
         if len(damaged) > members - quorum:
             verb = "loses" if len(damaged) == 1 else "lose"
             reasons.append(f"{join_with_and(damaged)} {verb} fsynced data, and the quorum is {quorum} of {members}")
@@ -94,9 +95,10 @@ def _affects_only_metadata(fault: Fault) -> bool:
     return isinstance(fault, BitFlips | Truncation | StaleRestore) and fault.files is FileClass.META
 
 
-def _damaged_servers(faults: tuple[Fault, ...], servers: tuple[str, ...]) -> list[str]:
+def _damaged_servers(faults: tuple[Fault, ...], servers: tuple[str, ...], setup: Setup) -> list[str]:
     """Return the damaged servers, counting each fault that targets the leader as a different server."""
-    struck = [target for fault in faults if destroys_synced_data(fault) for target in fault.servers()]
-    named = [server for server in servers if server in struck]
+    targets = [target for fault in faults if destroys_synced_data(fault) for target in fault.servers()]
+    struck = replace_sites_with_servers(setup.sites, targets)
+    named = [server for server in servers + setup.leaf_node_names if server in struck]
     leaders = [f"the current leader ({number})" for number in range(1, struck.count(LEADER) + 1)]
     return (named + leaders)[: len(servers)]

@@ -42,6 +42,17 @@ delay is capped because the loss rate may drop while the segment is in flight.
 
 
 @final
+class _Queue:
+    """The data that waits for a link with limited bandwidth."""
+
+    __slots__ = ("free_at",)
+
+    def __init__(self) -> None:
+        self.free_at: Nanos = 0
+        """The time at which the link finishes transmitting all data sent so far."""
+
+
+@final
 class Link:
     """One direction of the path between two endpoints, including its current faults."""
 
@@ -49,16 +60,16 @@ class Link:
         "bytes_per_second",
         "clogs",
         "cuts",
-        "free_at",
         "held",
         "last_arrival",
         "latency_ns",
         "loss_ppm",
+        "queue",
         "slow_ns",
         "spread_ns",
     )
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, queue: _Queue) -> None:
         self.latency_ns = path.latency_ns
         self.spread_ns = path.spread_ns
         self.bytes_per_second = path.bytes_per_second
@@ -69,8 +80,7 @@ class Link:
         self.clogs = 0
         self.held: list[Deliver] = []
         """The blocked traffic that is delivered once the link works again."""
-        self.free_at: Nanos = 0
-        """The time at which a bandwidth-limited link finishes transmitting all data sent so far."""
+        self.queue = queue
         self.last_arrival: Nanos = 0
 
 
@@ -98,7 +108,11 @@ class Network:
         self.lost = 0
         self._world = world
         self._batched_rng = BatchedRng(world.stream("network"))
-        self._links = {pair: Link(path) for pair, path in all_paths(topology).items()}
+        queues: dict[str, _Queue] = {}
+        self._links = {
+            pair: Link(path, queues.setdefault(path.queue, _Queue()) if path.queue else _Queue())
+            for pair, path in all_paths(topology).items()
+        }
         self.counts_bytes = any(link.bytes_per_second for link in self._links.values())
         """Whether any link has limited bandwidth, in which case senders must supply message sizes."""
 
@@ -186,9 +200,9 @@ class Network:
         if link.spread_ns or link.bytes_per_second:
             delay += generate_spread(self._batched_rng, link.spread_ns)
         if link.bytes_per_second:
-            now = self._world.now
-            link.free_at = max(now, link.free_at) + size * SECOND // link.bytes_per_second
-            delay += link.free_at - now
+            now, queue = self._world.now, link.queue
+            queue.free_at = max(now, queue.free_at) + size * SECOND // link.bytes_per_second
+            delay += queue.free_at - now
         return delay
 
     def retransmission_ns(self, link: Link) -> Nanos:

@@ -13,7 +13,10 @@ from refjs.core.types.units import MICROSECOND, MILLISECOND, Nanos
 from refjs.support.durations import nanoseconds
 from sim.limits import YEAR_MS, Millis, Number, SyncInterval
 from sim.world.releases import settle_release
+from sim.world.sites import Site, SiteLink
 from sim.world.topology import Shape
+
+HUB_DOMAIN: Final = "hub"
 
 Length = Annotated[Nanos, msgspec.Meta(ge=0, le=YEAR_MS * MILLISECOND)]
 Ppm = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
@@ -89,6 +92,11 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The tag prefix, such as ``zone:``, in which the servers of a stream's replicas must differ."""
     without_jetstream: Annotated[int, msgspec.Meta(ge=0, le=10)] = 0
     """The number of additional servers without JetStream. Clients connect to them too, and faults leave them alone."""
+    leaf_nodes: Annotated[int, msgspec.Meta(ge=0, le=100)] = 0
+    """The number of leaf nodes. Each is a single server with its own JetStream domain, and the others are its hub."""
+    sites: tuple[Site, ...] = ()
+    """Where the servers, leaf nodes and clients are. If there are sites, they and ``links`` replace ``shape``."""
+    links: tuple[SiteLink, ...] = ()
     profile: str | None = None
     """The name of ``release`` in stored plans. Its value moves there."""
 
@@ -117,6 +125,15 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def names_without_jetstream(self) -> tuple[str, ...]:
         """The names of the servers without JetStream: ``core1``, ``core2`` and so on."""
         return tuple(f"core{number}" for number in range(1, self.without_jetstream + 1))
+
+    @property
+    def leaf_node_names(self) -> tuple[str, ...]:
+        """The names of the leaf nodes: ``leaf1``, ``leaf2`` and so on."""
+        return tuple(f"leaf{number}" for number in range(1, self.leaf_nodes + 1))
+
+    def find_domain(self, server: str) -> str:
+        """Return the JetStream domain of a server. Without leaf nodes, there are no domains."""
+        return server if server in self.leaf_node_names else HUB_DOMAIN if self.leaf_nodes else ""
 
 
 def server_name(number: int) -> str:

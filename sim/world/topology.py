@@ -1,8 +1,8 @@
 """Network topologies, as networkx graphs whose edges specify latency, jitter, bandwidth and loss.
 
 Every edge has a ``latency_ns`` attribute. An edge may also have ``spread_ns`` (the mean of a random extra delay),
-``bytes_per_second`` and ``loss_ppm``. A node that only forwards traffic is marked ``relay``. In a directed graph, each
-direction has its own link.
+``bytes_per_second``, ``loss_ppm`` and ``queue``. A node that only forwards traffic is marked ``relay``, and one that
+never does has ``forwards=False``. In a directed graph, each direction has its own link.
 """
 
 from __future__ import annotations
@@ -60,14 +60,15 @@ class Path:
     bytes_per_second: int = 0
     """The bandwidth of the slowest edge on the path, or 0 if bandwidth is unlimited."""
     loss_ppm: int = 0
+    queue: str = ""
+    """The name of the slowest edge, if all paths over that edge share its bandwidth."""
 
     def then(self, edge: Path) -> Path:
         """Return this path extended by one edge."""
         thin = min(self.bytes_per_second or edge.bytes_per_second, edge.bytes_per_second or self.bytes_per_second)
         arrives = (MILLION - self.loss_ppm) * (MILLION - edge.loss_ppm) // MILLION
-        return Path(
-            self.latency_ns + edge.latency_ns, self.spread_ns + edge.spread_ns, thin, MILLION - arrives
-        )  # fmt: skip
+        queue = self.queue if thin == self.bytes_per_second else edge.queue
+        return Path(self.latency_ns + edge.latency_ns, self.spread_ns + edge.spread_ns, thin, MILLION - arrives, queue)
 
 
 def generate_spread(batched_rng: BatchedRng, spread_ns: Nanos) -> Nanos:
@@ -156,8 +157,11 @@ def paths_from(topology: Graph, source: str) -> dict[str, Path]:
     """Return the lowest-latency path from ``source`` to every other endpoint."""
     import networkx as nx  # noqa: PLC0415 - networkx is slow to import
 
+    def weigh_edge(one: str, _other: str, edge: dict[str, int]) -> int | None:
+        return edge["latency_ns"] if one == source or topology.nodes[one].get("forwards", True) else None
+
     found: dict[str, Path] = {}
-    for target, route in nx.single_source_dijkstra_path(topology, source, weight="latency_ns").items():
+    for target, route in nx.single_source_dijkstra_path(topology, source, weight=weigh_edge).items():
         path = Path(0)
         for edge in pairwise(route):
             path = path.then(Path(**topology.edges[edge]))

@@ -57,7 +57,9 @@ class _Client:
     def _check_deliveries_and_answer_pings(self, data: bytes) -> None:
         for event in self._parser.feed(data):
             if isinstance(event, MsgReceived):
-                self._checker.check_delivery(int(event.payload), self._all[int(event.sid)], self.server.hub_connections)
+                self._checker.check_delivery(
+                    int(event.payload), self._all[int(event.sid)], self.server.leaves.hub_connections
+                )
             elif isinstance(event, PingReceived):
                 self._world.after(0, partial(self.server.receive_client_data, wire.PONG))
 
@@ -101,7 +103,7 @@ class LeafDeployment:
         servers = list(self._servers.values())
         for server in servers:
             server.peers = [each for each in servers if each.cluster == server.cluster and each is not server]
-            server.hubs = [] if server.cluster == "hub" else servers[:CLUSTER_SIZE]
+            server.leaves.hubs = [] if server.cluster == "hub" else [hub.leaves for hub in servers[:CLUSTER_SIZE]]
         self._clients = [_Client(world, server, self.checker) for server in servers]
         self._is_finished = False
         self._has_recovered = False
