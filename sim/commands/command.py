@@ -190,6 +190,11 @@ def _add_whatif_command(commands: SubParsers) -> None:
     cluster.add_argument("--failure", action="append", metavar="NAME", help=which)
     size = "the cluster size (default: inferred from the files; at most 9)"
     cluster.add_argument("--servers", type=make_count_parser(9), metavar="N", help=size)
+    site = "a zone and its number of servers, such as a=2 or eu-west/a=2; can be repeated (default: from server_tags)"
+    cluster.add_argument("--site", action="append", metavar="ZONE=N", help=site)
+    for kind, default in (("zone", 1), ("region", 35)):
+        far = f"the one-way latency between two {kind}s (default: {default}; at most 500)"
+        cluster.add_argument(f"--{kind}-latency", type=make_count_parser(500), default=default, metavar="MS", help=far)
     length = "the length of an outage (default: 20; at most 600)"
     cluster.add_argument("--down", type=make_count_parser(600), metavar="SECONDS", help=length)
     _add_release_option(cluster, f"the server to model (default: {NEWEST})")

@@ -14,10 +14,11 @@ from refjs.support.release_names import NEWEST
 from refjs.support.terminal import Progress, make_console
 from sim.plans.plan import Plan
 from sim.search.workers import open_workers
-from sim.whatif.failures import FAILURES, Failure
+from sim.whatif.failures import Failure, list_failures
 from sim.whatif.inputs import read_stream_settings
 from sim.whatif.report import Report, Study
-from sim.whatif.settings import BadSettingsError, Load
+from sim.whatif.settings import BadSettingsError, Layout, Load
+from sim.whatif.site_layout import SiteOptions
 from sim.whatif.text import describe_model_validity, print_model_and_workload, print_report, print_summary
 from sim.whatif.trials import run_seeded_case
 
@@ -25,7 +26,6 @@ from sim.whatif.trials import run_seeded_case
 def run_whatif(args: Namespace) -> int:
     """Simulate the failures for every stream in the files, and print the reports. A predicted loss is no error."""
     release: str = args.release or NEWEST
-    failures = _look_up_failures_by_name(args.failure)
     given = {
         "rate": args.rate,
         "work_ms": args.work_ms,
@@ -33,7 +33,9 @@ def run_whatif(args: Namespace) -> int:
         "down_ms": args.down and 1_000 * args.down,
     }
     load = Load(**{name: value for name, value in given.items() if value})
-    streams = read_stream_settings(args.files, args.servers)
+    layout = Layout(zone_latency_ms=args.zone_latency, region_latency_ms=args.region_latency)
+    streams = read_stream_settings(args.files, args.servers, SiteOptions(args.site or (), layout))
+    failures = _look_up_failures_by_name(args.failure, streams[0][0].layout)
     if args.plans:
         args.plans.mkdir(parents=True, exist_ok=True)
     reports: list[Report] = []
@@ -70,11 +72,12 @@ def run_whatif(args: Namespace) -> int:
     return Exit.PASSED
 
 
-def _look_up_failures_by_name(names: list[str] | None) -> list[Failure]:
+def _look_up_failures_by_name(names: list[str] | None, layout: Layout) -> list[Failure]:
+    known = list_failures(layout)
     for name in names or ():
-        if name not in FAILURES:
-            raise BadSettingsError(f"there is no failure {name!r}; choose from {', '.join(FAILURES)}")
-    return [failure for name, failure in FAILURES.items() if not names or name in names]
+        if name not in known:
+            raise BadSettingsError(f"there is no failure {name!r}; choose from {', '.join(known)}")
+    return [failure for name, failure in known.items() if not names or name in names]
 
 
 def _save_plans(folder: Path, stream: str, plans: dict[str, Plan]) -> None:

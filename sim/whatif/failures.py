@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, final
+
+from msgspec.structs import replace
 
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
@@ -12,7 +15,8 @@ from refjs.support.release_names import REFJS
 from sim.faults import Fault, Kill, LameDuck, LostDisk, Partition, Pause, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Crash, Publish, Work
 from sim.plans.plan import Plan
-from sim.whatif.settings import Consumer, Load, Settings
+from sim.whatif.settings import Consumer, Layout, Load, Settings
+from sim.whatif.site_setup import HOLDER_TAG, draw_holders, list_failing_places, place_servers
 from sim.world.setup import Setup
 
 OLD_MESSAGE: Final = "old"
@@ -53,6 +57,8 @@ class Failure:
     replicas_min: int = 1
     servers_min: int = 1
     cuts_power: bool = False
+    site: str = ""
+    """The zone or region that fails."""
     is_compared: bool = False
     """Whether docs/study-failures/what-if.md compares this failure with runs of a real nats-server."""
 
@@ -68,6 +74,10 @@ def _build_rolling_restart_faults(at: int, _down: int, servers: tuple[str, ...])
 _ELECTION: Final = "No setting shortens an election, which starts after 4 to 9 s without a heartbeat."
 _OUTAGE: Final = "No setting shortens the stall while all servers are down. An election follows the outage."
 _HANDOVER: Final = "A server in lame duck mode transfers its leadership, so clients only have to reconnect and retry."
+_SITE: Final = (
+    "A stream stalls for the whole outage of a site that has half or more of its replicas. Otherwise, it stalls for an "
+    "election if its leader was there."
+)
 FAILURES: Final = {
     failure.name: failure
     for failure in (
@@ -161,7 +171,26 @@ FAILURES: Final = {
         ),
     )
 }
-"""All failures by name, in the order of the report."""
+"""The failures of every deployment by name, in the order of the report."""
+
+
+def list_failures(layout: Layout) -> dict[str, Failure]:
+    """Return ``FAILURES``, followed by the loss of each zone and region."""
+    sites = (_build_site_failures(name, words) for name, words in list_failing_places(layout).items())
+    return FAILURES | {failure.name: failure for pair in sites for failure in pair}
+
+
+def _build_site_failures(site: str, words: str) -> tuple[Failure, Failure]:
+    common = partial(Failure, stall_rule=_SITE, replicas_needed=0, site=site)
+    return (
+        common(
+            f"power_{site}",
+            f"{words} loses power",
+            lambda at, down, _: (PowerFailure(at, down, (site,)),),
+            cuts_power=True,
+        ),
+        common(f"partition_{site}", f"{words} is cut off", lambda at, down, _: (Partition(at, down, (site,)),)),
+    )
 
 
 def build_failure_plan(
@@ -178,6 +207,9 @@ def build_failure_plan(
         snapshot_entries=0 if release == REFJS or settings.servers == 1 else _NO_COMPACTION,
         sync_interval="" if is_refjs_cluster else interval,
     )
+    if failure.site and not settings.layout.holders:
+        settings = replace(settings, layout=draw_holders(settings.layout, settings.num_replicas, failure.site, seed))
+    setup = place_servers(setup, settings.layout)
     at = start_ms + rng.below(1_000)
     begin = at - _BEFORE_MS
     if failure.cuts_power and settings.sync_interval and not is_refjs_cluster:
@@ -208,6 +240,8 @@ def _choose_fsync_window(interval_ms: int, start_ms: int, seed: int) -> tuple[in
 def _build_workload(settings: Settings, load: Load, rng: Rng, begin_ms: int, end_ms: int) -> tuple[Action, ...]:
     """Return the actions that create the stream and its consumers, and that use them between the two times."""
     config: dict[str, object] = {"storage": settings.storage, "duplicate_window": settings.duplicate_window}
+    if settings.layout.holders:
+        config["placement"] = {"tags": [HOLDER_TAG]}
     every_ms = 1_000 * _PUBLISHERS // load.rate
     count = (end_ms - begin_ms) // every_ms
     actions: list[Action] = [AddStream(0, replicas=settings.num_replicas, config=config)]

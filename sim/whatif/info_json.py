@@ -45,8 +45,15 @@ class _State(msgspec.Struct, frozen=True):
 
 
 @final
+class _Peer(msgspec.Struct, frozen=True):
+    name: str = ""
+
+
+@final
 class _Cluster(msgspec.Struct, frozen=True):
     name: str = ""
+    leader: str = ""
+    replicas: tuple[_Peer, ...] | None = None
 
 
 @final
@@ -68,6 +75,8 @@ class StreamFile:
     is_clustered: bool
     ignored: tuple[str, ...]
     warnings: tuple[str, ...]
+    holders: tuple[str, ...]
+    """The names of the servers that have the replicas, or nothing if the info does not show all of them."""
 
 
 @final
@@ -125,9 +134,11 @@ def _parse_stream_info(info: _Info, path: str) -> StreamFile:
     if info.config.get("mirror") or info.config.get("sources"):
         warnings.append("`mirror` and `sources` are not simulated. The clients publish to this stream directly.")
     is_clustered = settings.num_replicas > 1 or bool(info.cluster and info.cluster.name)
-    return StreamFile(
-        path, settings, is_clustered, _find_ignored_settings(info.config, "name", *STREAM_FIELDS), tuple(warnings)
-    )
+    cluster = info.cluster or _Cluster()
+    names = sorted({cluster.leader, *(peer.name for peer in cluster.replicas or ())} - {""})
+    holders = tuple(names) if len(names) == settings.num_replicas else ()
+    ignored = _find_ignored_settings(info.config, "name", *STREAM_FIELDS)
+    return StreamFile(path, settings, is_clustered, ignored, tuple(warnings), holders)
 
 
 def _average_message_rate(state: _State) -> float | None:

@@ -27,6 +27,7 @@ from sim.whatif.settings import (
     format_short_duration,
     format_sync_interval,
 )
+from sim.whatif.site_layout import SiteOptions, choose_layout, parse_site_options
 from sim.workbench import RefusedError, Workbench
 
 FILE_BYTES_MAX: Final = 16 << 20
@@ -37,10 +38,13 @@ _ACK_WAIT_MIN: Final[Nanos] = 10 * MILLISECOND
 _DEFAULT: Final = "default"
 _USUAL_SIZE: Final = 3
 _BACKOFF_SHOWN: Final = 10
+_NO_SITES: Final = SiteOptions()
 NO_STREAM_INFO: Final = "assumed, because no stream info was given"
 
 
-def read_stream_settings(paths: Iterable[Path], servers: int | None = None) -> list[tuple[Settings, Provenance]]:
+def read_stream_settings(
+    paths: Iterable[Path], servers: int | None = None, sites: SiteOptions = _NO_SITES
+) -> list[tuple[Settings, Provenance]]:
     """Return the settings of each stream in the files, or of a default stream if the files describe none.
 
     ``servers`` overrides the cluster size that the files suggest. Raises ``BadSettingsError`` for unusable input.
@@ -56,10 +60,10 @@ def read_stream_settings(paths: Iterable[Path], servers: int | None = None) -> l
                 "`nats stream info --json` for that stream"
             )
     if not streams:
-        return [_combine_settings(configs, None, [], servers)]
+        return [_combine_settings(configs, None, [], servers, sites)]
     return [
         _combine_settings(
-            configs, stream, [file for file in consumers if file.stream == stream.settings.stream], servers
+            configs, stream, [file for file in consumers if file.stream == stream.settings.stream], servers, sites
         )
         for stream in streams
     ]
@@ -78,20 +82,27 @@ def _read_input_file(path: Path) -> ServerFile | StreamFile | ConsumerFile:
 
 
 def _combine_settings(
-    configs: list[ServerFile], stream: StreamFile | None, consumers: list[ConsumerFile], servers: int | None
+    configs: list[ServerFile],
+    stream: StreamFile | None,
+    consumers: list[ConsumerFile],
+    servers: int | None,
+    sites: SiteOptions,
 ) -> tuple[Settings, Provenance]:
     notes = Provenance()
     size, why = (servers, "--servers") if servers else _infer_cluster_size(configs, stream)
+    if sites.sites and not servers:
+        size, why = len(parse_site_options(sites.sites)), "--site"
     settings = stream.settings if stream else Settings(num_replicas=min(_USUAL_SIZE, size))
     if size < settings.num_replicas:
         raise BadSettingsError(
-            f"{escape_control_chars(settings.stream)} has {settings.num_replicas} replicas, so --servers is too small"
+            f"{escape_control_chars(settings.stream)} has {settings.num_replicas} replicas, so {why} is too small"
         )
     if size > SERVERS_MAX:
         notes.warnings.append(f"Only {SERVERS_MAX} of the {size} servers are simulated.")
     size = min(size, SERVERS_MAX)
     notes.used.append(Used("servers", str(size), why))
     settings = replace(settings, servers=size, sync_interval=_choose_and_record_sync_interval(configs, notes))
+    settings = replace(settings, layout=choose_layout(configs, size, stream.holders if stream else (), sites, notes))
     origin = stream.path if stream else NO_STREAM_INFO
     window = format_short_duration(settings.duplicate_window)
     values = {"num_replicas": settings.num_replicas, "storage": settings.storage, "duplicate_window": window}

@@ -39,6 +39,10 @@ class ServerFile:
     routes: int | None
     """The number of distinct routes, or None if the file has no ``cluster`` block."""
     ignored: tuple[str, ...]
+    name: str = ""
+    tags: tuple[str, ...] = ()
+    """The tags, in lower case like ``unique_tag``."""
+    unique_tag: str = ""
 
 
 @final
@@ -94,11 +98,25 @@ def parse_server_settings(text: str, path: str) -> ServerFile:
         raise BadSettingsError(f"{path} disables JetStream; pass only the files of servers that run JetStream")
     cluster = _lowercase_fields(top["cluster"].content) if "cluster" in top else None
     ignored = [
-        *_find_ignored_setting_names("", top, "jetstream", "cluster"),
-        *_find_ignored_setting_names("jetstream.", jetstream, "enabled", *_SYNC),
+        *_find_ignored_setting_names("", top, "jetstream", "cluster", "server_tags"),
+        *_find_ignored_setting_names("jetstream.", jetstream, "enabled", "unique_tag", *_SYNC),
         *_find_ignored_setting_names("cluster.", cluster or {}, "routes"),
     ]
-    return ServerFile(path, _parse_sync_interval(jetstream, path), _count_routes(cluster), tuple(ignored))
+    return ServerFile(
+        path,
+        _parse_sync_interval(jetstream, path),
+        _count_routes(cluster),
+        tuple(ignored),
+        "".join(_list_strings(top.get("server_name"))),
+        tuple(tag.strip().lower() for tag in _list_strings(top.get("server_tags"))),
+        "".join(_list_strings(jetstream.get("unique_tag"))).strip().lower(),
+    )
+
+
+def _list_strings(value: Value | None) -> list[str]:
+    """Return the strings of a setting that is one string or a list, without the variables that are not set."""
+    values = [] if value is None else value.content if isinstance(value.content, list) else [value]
+    return [each.content for each in values if isinstance(each.content, str) and each.content != _UNSET]
 
 
 def _lowercase_fields(content: Content) -> dict[str, Value]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import cycle, islice
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -10,11 +11,13 @@ from msgspec.structs import replace
 from refjs.core.types.units import MILLISECOND, MINUTE, SECOND
 from sim.whatif.failures import Failure
 from sim.whatif.inputs import WAIT_MAX
-from sim.whatif.settings import Consumer, Load, Settings, format_short_duration
+from sim.whatif.settings import Consumer, Layout, Load, Settings, format_short_duration
 from sim.whatif.trials import Figure, Prediction, figure_or_infinity
 
 _NOTICEABLE_SECONDS: Final = 0.1
 _REPLICAS_MAX: Final = 5
+_SPREAD_MIN: Final = 3
+_AVAILABILITY: Final[tuple[Figure, ...]] = ("lost", "stall_seconds", "consumer_stall_seconds")
 _ACK_WAIT: Final = 30 * SECOND
 _WINDOW: Final = 2 * MINUTE
 _REDELIVERY: Final = (
@@ -58,6 +61,7 @@ def candidate_config_changes(failure: Failure, settings: Settings, load: Load, n
     return [
         *_suggest_durability(failure, settings, now),
         *_suggest_replicas(failure, settings, now),
+        *_suggest_spread(failure, settings),
         *_suggest_timing_settings(settings, load, now),
         *_suggest_consumer_limits(settings, load, now),
     ]
@@ -106,11 +110,32 @@ def _suggest_replicas(failure: Failure, settings: Settings, now: Prediction) -> 
         needed = _REPLICAS_MAX
     if settings.num_replicas < needed:
         more = f", servers: {needed}" if settings.servers < needed else ""
+        servers, layout = max(needed, settings.servers), settings.layout
+        zones = cycle(dict.fromkeys(layout.places))
+        places = layout.places + tuple(islice(zones, servers - settings.servers))
+        layout = replace(layout, places=places, holders=())
+        if layout.spread and _count_sites(layout, layout.spread) < needed:
+            more, layout = f"{more}, no unique_tag", replace(layout, spread="")
         yield Candidate(
             f"num_replicas: {needed}{more}",
-            replace(settings, num_replicas=needed, servers=max(needed, settings.servers)),
-            ("lost", "stall_seconds", "consumer_stall_seconds"),
+            replace(settings, num_replicas=needed, servers=servers, layout=layout),
+            _AVAILABILITY,
         )
+
+
+def _suggest_spread(failure: Failure, settings: Settings) -> Iterator[Candidate]:
+    layout, replicas = settings.layout, max(settings.num_replicas, _SPREAD_MIN)
+    for spread in ("region", "zone") if failure.site else ():
+        if _count_sites(layout, spread) >= replicas:
+            if (spread, replicas, ()) != (layout.spread, settings.num_replicas, layout.holders):
+                more = f"num_replicas: {replicas}, " if replicas > settings.num_replicas else ""
+                changed = replace(settings, num_replicas=replicas, layout=replace(layout, spread=spread, holders=()))
+                yield Candidate(f"{more}unique_tag: one replica per {spread}", changed, _AVAILABILITY)
+            return
+
+
+def _count_sites(layout: Layout, kind: str) -> int:
+    return len({place.region if kind == "region" else place for place in layout.places})
 
 
 def _suggest_timing_settings(settings: Settings, load: Load, now: Prediction) -> Iterator[Candidate]:

@@ -11,7 +11,7 @@ import msgspec
 from refjs.search.workers import InlineWorker, Workers
 from refjs.support.release_names import REFJS
 from sim.plans.plan import Plan
-from sim.whatif.failures import Failure
+from sim.whatif.failures import Failure, list_failures
 from sim.whatif.remedies import (
     Candidate,
     candidate_config_changes,
@@ -94,7 +94,8 @@ class Study:
 
     def run_trials_and_build_report(self, settings: Settings, notes: Provenance) -> tuple[Report, dict[str, Plan]]:
         """Return the report for a stream, and the plan of each failure's worst run under nats-server's rules."""
-        failures = [failure for failure in self.failures if failure.applies_to(settings)]
+        known = list_failures(settings.layout)
+        failures = [failure for failure in self.failures if failure.applies_to(settings) and failure.name in known]
         theirs = {failure.name: Case(failure.name, settings, self.load, self.release) for failure in failures}
         ours = {failure.name: Case(failure.name, settings, self.load, REFJS) for failure in failures}
         trials = self._run_trials([*theirs.values(), *(ours.values() if self.includes_refjs else ())])

@@ -38,6 +38,27 @@ class Consumer(msgspec.Struct, frozen=True):
 
 
 @final
+class Place(msgspec.Struct, frozen=True):
+    """The zone of a server, and its region if it has one."""
+
+    zone: str
+    region: str = ""
+
+
+@final
+class Layout(msgspec.Struct, frozen=True):
+    """Where the servers are, in their order. Without ``places``, they share one site. Latencies are one-way."""
+
+    places: tuple[Place, ...] = ()
+    spread: Literal["", "zone", "region"] = ""
+    """What ``unique_tag`` makes the replicas of a stream differ in."""
+    holders: tuple[int, ...] = ()
+    """The indexes of the servers that have the real stream's replicas, if the files show them."""
+    zone_latency_ms: int = 1
+    region_latency_ms: int = 35
+
+
+@final
 class Settings(msgspec.Struct, frozen=True):
     """One stream with its consumers and servers. Durations are in nanoseconds."""
 
@@ -51,6 +72,7 @@ class Settings(msgspec.Struct, frozen=True):
     consumers: tuple[Consumer, ...] = (Consumer(),)
     average_rate: float | None = None
     """The messages per second that the real stream has received, if its info shows that."""
+    layout: Layout = Layout()
 
 
 @final

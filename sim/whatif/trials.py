@@ -16,7 +16,7 @@ from sim.histories.records import Failed
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import collect_garbage, run
 from sim.scenarios.whatif import whatif
-from sim.whatif.failures import FAILURES, START_MS, build_failure_plan
+from sim.whatif.failures import START_MS, build_failure_plan, list_failures
 from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_impact
 from sim.whatif.settings import BadSettingsError, Load, Settings
 
@@ -84,7 +84,12 @@ def run_trial(case: Case, seed: int) -> Trial:
     for start_ms in _STARTS_MS:
         collect_garbage()
         plan = build_failure_plan(
-            FAILURES[case.failure], case.settings, case.load, case.release, seed, start_ms=start_ms
+            list_failures(case.settings.layout)[case.failure],
+            case.settings,
+            case.load,
+            case.release,
+            seed,
+            start_ms=start_ms,
         )
         history = run(whatif(), seed, plan).history
         failed = next(history.of(Failed), None)
