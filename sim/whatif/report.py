@@ -142,7 +142,7 @@ class Study:
             changes.append(Change(candidate.text, after, find_improved_target_metrics(candidate, now, after), worsens))
         helpful = tuple(change for change in changes if change.improves)
         rejected = tuple(change for change in changes if not change.improves)
-        compared = failure.is_compared and self.release is COMPARED_RELEASE
+        compared = failure.is_compared and self.release == COMPARED_RELEASE
         explained = rules_explaining_impact(
             failure, settings, (now, refjs) if refjs else (now,), [each.change for each in helpful]
         )
