@@ -38,8 +38,6 @@ _GRACE_MS: Final = 2_000
 _RESTART_MS: Final = 5_000
 _ROLLING_MS: Final = 9_000
 _FOREVER_MS: Final = 24 * 3_600_000
-_NO_COMPACTION: Final = 1_000_000
-"""A log size that no run reaches. refjs fsyncs when it compacts a log, which would hide the lazy fsync."""
 
 
 @final
@@ -204,7 +202,6 @@ def build_failure_plan(
         settings.servers,
         routes_end=is_refjs_cluster,
         release=release,
-        snapshot_entries=0 if release == REFJS or settings.servers == 1 else _NO_COMPACTION,
         sync_interval="" if is_refjs_cluster else interval,
     )
     if failure.site and not settings.layout.holders:

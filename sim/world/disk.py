@@ -322,9 +322,9 @@ class SimDisk:
         self._apply_unsynced_write(_Overwrite(name, at, data))
 
     def sync_now(self) -> None:
-        """Make all previous writes durable without advancing simulated time."""
+        """Fsync all previous writes without advancing simulated time. ``complete`` says what becomes durable."""
         self._count_operation_or_cut_power()
-        self._make_durable(self.written)
+        self.complete(self.written)
 
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""
@@ -392,7 +392,8 @@ class SimDisk:
     def complete(self, upto: int) -> None:
         """Complete an fsync of the first ``upto`` writes.
 
-        If the emulated release delays its fsyncs, only Raft terms and votes become durable.
+        If the emulated release delays its fsyncs, only Raft terms and votes become durable. That also holds for the
+        fsyncs of a compaction, a startup or a shutdown, because nats-server does not fsync its messages then.
         """
         if self._disk_behaviour.sync_every_ns:
             self._make_votes_durable()
