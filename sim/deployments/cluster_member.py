@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from functools import partial
 from hashlib import sha256
 from typing import Final, Protocol, final
 
@@ -40,11 +41,12 @@ from sim.checkers.online.replica_audit import Auditor, Store
 from sim.checkers.reference.judge import ReferenceJudge
 from sim.clients.tenants import Tenants
 from sim.deployments.configuration import Configuration
+from sim.deployments.consumer_leaders import ConsumerLeaders
 from sim.deployments.deployment import Port
 from sim.deployments.faulty_logs import inject_recovery_bugs
 from sim.deployments.faulty_replicas import restore_stale_metadata, snapshot_metadata, treat_pending_as_acked
 from sim.deployments.long_work import list_long_work_cues
-from sim.deployments.profiles import KnownBug, ServerProfiles
+from sim.deployments.profiles import KnownBug, Profile, ServerProfiles
 from sim.deployments.raft_observer import RaftObserver, Seen
 from sim.deployments.read_batching import pop_merged_event
 from sim.deployments.routes import MemberEvent, RoutePort, Routes, RouteWork
@@ -53,7 +55,7 @@ from sim.histories.records import Mark
 from sim.world import realm
 from sim.world.capture import Capture
 from sim.world.network import MILLION
-from sim.world.server import Machine
+from sim.world.server import Machine, ProcessState
 from sim.world.world import NEVER, World
 
 _LOOKS: Final = 40
@@ -66,6 +68,7 @@ class Surroundings(Protocol):
     observer: RaftObserver
     auditor: Auditor
     profiles: ServerProfiles
+    consumer_leaders: ConsumerLeaders
     names: list[ServerId]
     tenants: Tenants | None
     routes_end: bool
@@ -93,6 +96,8 @@ class Member(Machine[MemberEvent]):
         self.port = Port(server)
         self.configuration = configuration
         self.judge = ReferenceJudge(cluster.auditor, server.disk)
+        self.chosen_weakening: Weakening | None = None
+        """The switches that the user of an application has chosen. They replace those of the server's release."""
         self.weakening: Weakening | None = None
         self._route_port = route_port
         self._world = world
@@ -137,13 +142,44 @@ class Member(Machine[MemberEvent]):
                 self._resolver = realm.ResolverDirectory()
             options.security = realm.operator_security_config()
             crypto, outside = realm.HashSignatures(), ExternalServices(self._resolver)
-        if self.weakening is not None:
-            self.weakening.adjust_options(cluster)
+        self._adopt_weakening(profile if options.jetstream else Profile(), cluster)
         seed = self._rng.next64()
         self.node = Node(options, cluster, disk=disk, now=now, seed=seed, keys=keys, crypto=crypto, outside=outside)
         self.judge.watch(self.node.broker)
         self.node.broker.engine.audit.watcher = self._cluster.history.note_sent
         Routes(self._world, self._route_port, self.node, self._step_node, self._rng).open(self._cluster.list_routes())
+
+    def _adopt_weakening(self, profile: Profile, options: ClusterOptions) -> None:
+        weakening, leaders = self.chosen_weakening, self._cluster.consumer_leaders
+        if weakening is None and profile.without:
+            weakening = Weakening(profile.without, set(), self._rng.split())
+        self.weakening = weakening
+        if weakening is not None:
+            weakening.adjust_options(options)
+            leaders.adopt_timeouts(options)
+            find = partial(leaders.find, self.server.name)
+            weakening.find_consumer_leader = find if profile.has_consumer_groups else None
+
+    @property
+    def life(self) -> ProcessState:
+        """Whether the process is running, paused or down."""
+        return self.server.life
+
+    @property
+    def generation(self) -> int:
+        """A number that changes whenever the process ends."""
+        return self.server.generation
+
+    @property
+    def has_vanished(self) -> bool:
+        """Whether the process has ended without closing its routes."""
+        return self._route_port.is_silent
+
+    def recheck_consumers(self) -> None:
+        """Make the server ask again for the leaders of its consumers."""
+        if self.weakening is not None:
+            self.weakening.schedule_rescan()
+            self.server.receive(DeadlineReached())
 
     def step(self, event: MemberEvent, now: Nanos) -> None:
         if isinstance(event, RouteWork):
@@ -193,7 +229,9 @@ class Member(Machine[MemberEvent]):
 
     def stopped(self, *, power: bool) -> None:
         self.port.drop_all_connections(power=power)
-        self._route_port.close(silently=power or not self._cluster.routes_end)
+        # nats-server takes a minute to give up a silent route, so the routes of a killed process must close.
+        closes_routes = self._cluster.routes_end or self._cluster.profiles[self.server.name].trusts_open_routes
+        self._route_port.close(silently=power or not closes_routes)
         if self.node is not None:
             self._record_emptied_streams(self.node)
             for group, state in (

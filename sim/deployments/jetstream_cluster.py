@@ -27,6 +27,7 @@ from sim.deployments import final_state
 from sim.deployments.cluster_member import Member
 from sim.deployments.configuration import Configuration
 from sim.deployments.console import Console
+from sim.deployments.consumer_leaders import ConsumerLeaders
 from sim.deployments.deployment import Port, Served
 from sim.deployments.profiles import SAFE, Profile, ServerProfiles
 from sim.deployments.raft_observer import RaftObserver
@@ -86,6 +87,7 @@ class JetStreamCluster(Served):
         self.routes_end = setup.routes_end
         profile = profile if rules is None else replace(profile, rules=rules)
         self.profiles = ServerProfiles(setup, profile)
+        self.consumer_leaders = ConsumerLeaders(world, network)
         self.restarts_like_nats_server = False
         """Whether a restarted server has lost its memory streams, and opens its streams before it finds a meta leader.
 
@@ -146,7 +148,7 @@ class JetStreamCluster(Served):
 
     def weaken(self, server: str, weakening: Weakening) -> None:
         """Switch guarantees of a server off, before it starts."""
-        self._machines[server].weakening = weakening
+        self._machines[server].chosen_weakening = weakening
 
     def list_running_brokers(self) -> list[Broker]:
         """Return the broker of each server that is not down."""
@@ -166,6 +168,7 @@ class JetStreamCluster(Served):
 
     def retire(self, server: str) -> None:
         """Put a server into lame duck mode, in which it transfers its leaderships."""
+        self.consumer_leaders.retire(server)
         self._machines[server].server.receive(Announced(Announcement(lame_duck=True)))
 
     def operate(self, server: str, *, up: bool) -> None:
@@ -302,4 +305,6 @@ class JetStreamCluster(Served):
         port.capture = self.history.capture
         member = Member(world, self, port, Configuration(self._setup))
         server.install(member)
+        if name not in self._setup.names_without_jetstream:
+            self.consumer_leaders.servers[name] = member
         return member

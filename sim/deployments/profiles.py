@@ -21,6 +21,7 @@ from typing import Final, final
 
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.raft.config import RaftRules
+from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.support.durations import Duration, nanoseconds
 from refjs.support.release_names import REFJS, ReleaseRange, parse_release
@@ -84,6 +85,14 @@ class Profile:
     disk_behaviour: DiskBehaviour = field(default_factory=DiskBehaviour)
     cautious: bool = True
     """Whether servers use pre-vote and leader stickiness. nats-server uses neither (NRG D4)."""
+    counter_campaign: Nanos = 0
+    """The time within which a server starts an election after it has refused an outdated candidate, or 0 (NRG D14)."""
+    trusts_open_routes: bool = False
+    """Whether a silent peer keeps its route and its subscriptions for 60 to 90 s (NRG D15)."""
+    has_consumer_groups: bool = False
+    """Whether each replicated consumer has a leader of its own (NRG D12, ``sim.deployments.consumer_leaders``)."""
+    without: tuple[Guarantee, ...] = ()
+    """The guarantees of availability that the servers lack in every run. An application's servers lack more."""
     contested: bool = False
     """Whether election timeouts are nearly identical, so that elections have several candidates."""
     known_bugs: frozenset[KnownBug] = frozenset()
@@ -105,6 +114,7 @@ class Profile:
         """Make a server follow this profile. The Raft groups of nats-server do not notice a closed route."""
         options.rules, options.cautious = self.rules, self.cautious
         options.fails_over_at_once = self.release == REFJS
+        options.counter_campaign, options.trusts_open_routes = self.counter_campaign, self.trusts_open_routes
 
     def configured(self, sync_interval: Nanos | None) -> Profile:
         """Return the behaviour of this release with the setting ``sync_interval``, or with its default if that is None.
@@ -140,6 +150,9 @@ AFFECTED_RELEASES: Final[Mapping[KnownBug, ReleaseRange]] = {
 """The releases with each bug. A range ends at the first tag of each line whose history contains the fix."""
 _TRUSTS_EMPTY_VOTERS: Final = ReleaseRange(("2.12.0",))  # #7038
 _CHANGES_MEMBERS_HASTILY: Final = ReleaseRange(("2.12.3",))  # #7565
+_IGNORES_RETRIES_IN_FLIGHT: Final = ReleaseRange(("2.11.0",))
+"""The releases without error 10158. Later ones refuse a retry whose original is not committed yet (NRG D16)."""
+_SLOW_FAILOVER: Final = Guarantee.FAST_FAILOVER, Guarantee.SEAMLESS_STEP_DOWN, Guarantee.REPLICATED_CONSUMERS
 
 
 @cache
@@ -160,6 +173,13 @@ def build_profile(release: str) -> Profile:
         rules=rules,
         disk_behaviour=DiskBehaviour(sync_every_ns=2 * MINUTE),
         cautious=False,
+        counter_campaign=800 * MILLISECOND,
+        trusts_open_routes=True,
+        has_consumer_groups=True,
+        without=(
+            *_SLOW_FAILOVER,
+            *(() if _IGNORES_RETRIES_IN_FLIGHT.includes(release) else [Guarantee.EXACT_CONFLICTS]),
+        ),
         known_bugs=frozenset(bug for bug, affected in AFFECTED_RELEASES.items() if affected.includes(release)),
     )
 

@@ -26,7 +26,7 @@ from refjs.core.cluster.routes.table import (
 )
 from refjs.core.engine.events import Effect
 from refjs.core.types.rng import Rng
-from refjs.core.types.units import Nanos, ServerId
+from refjs.core.types.units import SECOND, Nanos, ServerId
 from sim.world.capture import Capture
 from sim.world.message_text import label_peer_message
 from sim.world.network import Deliver, Network
@@ -35,6 +35,8 @@ from sim.world.world import World
 
 _GREETING_TIMEOUT: Final = 2 * HANDSHAKE_TIMEOUT
 """The time for the TCP connection and for the peer's INFO."""
+_NATS_SERVER_PINGS: Final = 20 * SECOND, 30 * SECOND
+"""A third of the silence after which nats-server closes a route: it pings every 30 s, and allows two missing pongs."""
 
 
 @final
@@ -168,6 +170,7 @@ class Routes:
         self._dialing: set[str] = set()
         """The peers for which an attempt is under way or scheduled."""
         self._world, self._port, self._node, self._step, self._rng = world, port, node, step, rng
+        self._ping_interval = rng.between(*_NATS_SERVER_PINGS) if node.cluster.trusts_open_routes else 0
 
     def open(self, configured: Sequence[str]) -> None:
         """Listen, and keep a route to each of the ``configured`` servers."""
@@ -287,7 +290,7 @@ class Routes:
     def _ping_peers_and_close_stale(self) -> None:
         self._call_later(PING_INTERVAL, self._ping_peers_and_close_stale)
         for route in list(self._table.routes.values()):
-            if is_route_stale(route, self._port.server.now()):
+            if is_route_stale(route, self._port.server.now(), self._ping_interval):
                 self.close_route(route, notifies=False)
             else:
                 route.send(frames.PING)

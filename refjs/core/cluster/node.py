@@ -182,6 +182,7 @@ class Node:
     def _watch_interest(self, others: list[ServerId], seed: int, now: Nanos) -> ClusterInterest:
         interest = ClusterInterest(self.cluster.me, seed, others, self.broker.accounts.by_name, self._outgoing, now)
         self.broker.accounts.watchers.append(interest)
+        interest.detects_silence = not self.cluster.trusts_open_routes
         if self.cluster.routes_time_out:
             interest.outlasts_silence = self._should_keep_silent_peer_interest
             interest.silenced = self._fail_over_from_lost_peer

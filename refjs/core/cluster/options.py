@@ -48,6 +48,10 @@ class ClusterOptions:
     """
     routes_time_out: bool = False
     """Whether the embedding application reports ``PeerLost`` for a server that stays silent."""
+    trusts_open_routes: bool = False
+    """Whether all interest of a silent server is kept until its route closes. Only an imitated release sets this."""
+    counter_campaign: Nanos = 0
+    """See ``RaftConfig.counter_campaign``. Only an imitated release sets this."""
     pauses_for_handover: bool = True
     """Whether a step-down delays requests. Only ``cluster.weakening`` changes this setting and the next two."""
     fails_over_at_once: bool = True

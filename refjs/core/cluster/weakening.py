@@ -10,10 +10,12 @@ test features. The owner of the server's disk is responsible for ``SYNCED_ACKS``
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from enum import Enum, unique
 from functools import partial
 from typing import Final, final
 
-from refjs.core.account.subscription import Receiver
+from refjs.core.account.account import Account
+from refjs.core.account.subscription import Receiver, Subscription
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
@@ -27,6 +29,7 @@ from refjs.core.consumer.config import replica_count
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.engine.timers import Timer
 from refjs.core.errors import table
+from refjs.core.jetstream.consumers.pull_requests import PullRequests, pull_subject
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.config import StorageKind
@@ -45,6 +48,17 @@ _LAG_ONE_IN: Final = 6
 """One publish in this many makes a follower lag. On nats-server, 2 to 10 % of the reads right after a write are old."""
 
 
+@unique
+class ConsumerLeader(Enum):
+    """How the leader that nats-server would give a consumer appears to the leader of its stream."""
+
+    REACHABLE = "reachable"
+    SILENT = "silent"
+    """Its routes are still open, so pull requests are lost."""
+    GONE = "gone"
+    """Its routes are closed, so pull requests have no responders."""
+
+
 @final
 class Weakening:
     """The switches of one server, which outlast its restarts. The guarantees that took effect are added to ``used``."""
@@ -56,6 +70,8 @@ class Weakening:
 
         A pause then removes no subscriptions, and the streams of a silent server are not reported as offline.
         """
+        self.find_consumer_leader: Callable[[StreamHost, str], ConsumerLeader] | None = None
+        """If this is set, a replicated consumer is served only while a leader of its own is reachable."""
         self._stepped_at: Nanos = 0
         self._used = used
         self._rng = rng
@@ -73,6 +89,8 @@ class Weakening:
         self._lagging: set[tuple[str, ServerId]] = set()
         self._lag_ends: Nanos = 0
         self._meta_index = 0
+        self._sinks: dict[tuple[str, str], tuple[Account, Subscription]] = {}
+        """The subscriptions that discard the pull requests for silent leaders, by group and consumer."""
         self._silent: dict[ServerId, tuple[Nanos, Nanos]] = {}
         """The real and the substituted time of the last status of each silent server that still counts as online."""
         self.delayed: list[NodeEffect] = []
@@ -103,6 +121,10 @@ class Weakening:
         }
         in_memory = [f"{group}/" for group, stream in streams.items() if stream.config.storage is StorageKind.MEMORY]
         return in_memory if Guarantee.DURABLE_MEMORY in self.without else []
+
+    def schedule_rescan(self) -> None:
+        """Look at all streams and consumers again after the next event."""
+        self._meta_index = -1
 
     def prepare_standalone(self, broker: Broker) -> None:
         """Prepare a standalone server for its next event."""
@@ -153,6 +175,7 @@ class Weakening:
     def _weaken_stream_guarantees(self, node: Node, now: Nanos) -> None:
         readable: dict[str, StreamHost] = {}
         homes, self._homes = self._homes, {}
+        sinks, self._sinks = self._sinks, {}
         for host in list_stream_hosts(node.broker):
             name, config = host.assignment.group, host.replica.stream.config
             raft = node.group(name).raft
@@ -167,6 +190,11 @@ class Weakening:
                     is_silent = home in self._silent or not node._roster.is_online(home, now)
                     is_down = home != raft.me and home in raft.peers and is_silent
                     self._set_consumer_outage(host, consumer.name, is_down=is_down)
+                elif self.find_consumer_leader is not None and consumer.name in host.consumers:
+                    leader = self.find_consumer_leader(host, consumer.name)
+                    self._follow_consumer_leader(host, consumer.name, leader, sinks)
+        for account, sink in sinks.values():
+            account.unsubscribe(sink)
         for name in [*self._followers.hosts, *readable]:
             self._followers.set_host(name, readable.get(name))
 
@@ -178,6 +206,28 @@ class Weakening:
             served.stop_serving("Leadership Change")
         elif not served._subscriptions and Guarantee.REPLICATED_CONSUMERS in self.without:
             served.start_serving()
+
+    def _follow_consumer_leader(
+        self,
+        host: StreamHost,
+        name: str,
+        leader: ConsumerLeader,
+        old_sinks: dict[tuple[str, str], tuple[Account, Subscription]],
+    ) -> None:
+        served, key = host.consumers[name], (host.assignment.group, name)
+        if leader is ConsumerLeader.REACHABLE:
+            if not served._subscriptions:
+                served.start_serving()
+        elif served._subscriptions:
+            if isinstance(served.service, PullRequests):
+                served.service.pop_all_requests()  # They were waiting at the leader, which cannot end them.
+            served.stop_serving("Leadership Change")
+        if leader is ConsumerLeader.SILENT and key in old_sinks:
+            self._sinks[key] = old_sinks.pop(key)
+        elif leader is ConsumerLeader.SILENT:
+            sink = Subscription(pull_subject(host.name, name), sink=_discard_message)
+            self._sinks[key] = host.account, sink
+            host.account.subscribe(sink)
 
     def _install_request_interceptors(self, node: Node | None, host: StreamHost) -> None:
         """Put this object in front of a leader's subscriptions."""
@@ -247,6 +297,10 @@ def list_stream_hosts(broker: Broker) -> Iterator[StreamHost]:
     if broker.jetstream is not None:
         for streams in broker.jetstream.streams.values():
             yield from streams.hosts.values()
+
+
+def _discard_message(_message: Message) -> bool:
+    return True
 
 
 def _hosts_single_replica_stream(broker: Broker, server: ServerId) -> bool:

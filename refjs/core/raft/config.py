@@ -99,6 +99,11 @@ class RaftConfig:
     rules: RaftRules = field(default_factory=RaftRules)
     window_bytes: int = 4 << 20
     """The maximum size of the entries in flight to one follower, not counting those that were batched."""
+    counter_campaign: Nanos = 0
+    """If nonzero, a server that refuses a candidate for its outdated log starts an election within this time.
+
+    nats-server has no pre-vote, so such a candidate has just deposed the leader.
+    """
 
     def __post_init__(self) -> None:
         assert 0 < self.election_min <= self.election_max

@@ -72,9 +72,12 @@ def on_request_vote(state: State, request: RequestVote) -> None:
         return
     # A real vote request with a higher term makes this server a follower in that term, with no vote cast yet. A pre-
     # vote request never changes the voter's term.
-    if request.term > state.term and not request.pre:
+    is_new_term = request.term > state.term and not request.pre
+    if is_new_term:
         state.follow(request.term, NOBODY)
     granted = _should_grant_vote(state, request)
+    if is_new_term and not granted and (soon := state.config.counter_campaign):
+        state.election_at = state.now + state.rng.between(soon // 8, soon)
     # Granting a real vote stores the vote and restarts the election timer, whereas granting a pre-vote does neither.
     # The vote response is not sent until the vote is durable, unless the unsafe switch `vote_before_sync` is on.
     if granted and not request.pre:

@@ -567,6 +567,7 @@ class ClusterLogs(Logs):
             heartbeat=self._options.heartbeat,
             prevote=self._options.cautious,
             sticky=self._options.cautious,
+            counter_campaign=self._options.counter_campaign,
             window=self._options.window,
             snapshot_part=max(self._options.snapshot_part, len(IN_PARTS)),
             retain_entries=self._options.retain_entries,

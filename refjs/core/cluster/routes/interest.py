@@ -90,6 +90,8 @@ class ClusterInterest(AccountWatcher):
         self._advertised = advertised
         self.has_silent = False
         """Whether any server has been silent, and has not sent its interest since."""
+        self.detects_silence = True
+        """Whether a silent server's interest is dropped before its route closes."""
         self.outlasts_silence: Callable[[Key], bool] = lambda _: False
         """Returns whether an interest of a silent server is kept."""
         self.silenced: Callable[[ServerId], None] = lambda _: None
@@ -174,7 +176,8 @@ class ClusterInterest(AccountWatcher):
         if now >= self.heartbeat_at:
             self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
             self._broadcast(InterestHeartbeat(self._me, self._birth, self._version))
-            self._drop_interest_of_silent_peers(now)
+            if self.detects_silence:
+                self._drop_interest_of_silent_peers(now)
 
     def _send_interest_changes(self) -> None:
         self.has_changed = False
