@@ -47,7 +47,11 @@ class RouteRelay:
 
     def start_forwarding_to(self, server: str, port: int) -> None:
         """Start forwarding connections to a server's route port."""
-        self.ports[server] = self.poller.listen_on_free_port(partial(self._accept_route, server, port))
+        self.ports[server] = self.poller.listen_on_free_port(partial(self._accept_route, "", server, port))
+
+    def start_forwarding_between(self, source: str, target: str, port: int) -> int:
+        """Return a new port through which only ``source`` connects to a port of ``target``, such as a leaf node's."""
+        return self.poller.listen_on_free_port(partial(self._accept_route, source, target, port))
 
     @contextmanager
     def block_all_routes(self) -> Iterator[None]:
@@ -60,25 +64,25 @@ class RouteRelay:
         finally:
             self._is_severed = False
 
-    def _accept_route(self, server: str, port: int, accepted: socket.socket) -> None:
+    def _accept_route(self, source: str, server: str, port: int, accepted: socket.socket) -> None:
         if self._is_severed:
             accepted.close()
         else:
-            self.routes.add(_Route(self, accepted, server, port))
+            self.routes.add(_Route(self, accepted, source, server, port))
 
 
 @final
 class _Route:
-    """One forwarded connection. Its data is forwarded at once until the handshake has identified the dialer."""
+    """One forwarded connection. If ``source`` is empty, data is forwarded at once until the handshake names it."""
 
-    def __init__(self, relay: RouteRelay, accepted: socket.socket, target: str, port: int) -> None:
+    def __init__(self, relay: RouteRelay, accepted: socket.socket, source: str, target: str, port: int) -> None:
         self._relay = relay
         self._target = target
-        self._source = ""
-        self._taps = (relay.create_tap(), relay.create_tap()) if relay.create_tap else None
-        self._handshake: bytes | None = b""
-        self._forth: Carry = _deliver_immediately
-        self._back: Carry = _deliver_immediately
+        self._source = source
+        self._taps = (relay.create_tap(), relay.create_tap()) if relay.create_tap and not source else None
+        self._handshake: bytes | None = None if source else b""
+        self._forth: Carry = relay.link(source, target) if source else _deliver_immediately
+        self._back: Carry = relay.link(target, source) if source else _deliver_immediately
         self._server = Connection(relay.poller, (LOOPBACK, port), self._forward_to_dialer)
         self._dialer = Connection(relay.poller, accepted, self._forward_to_server)
 

@@ -57,15 +57,16 @@ class RealCluster:
         self._console = Console(app, self._connect_to_next_backend)
         self._evacuating: set[tuple[str, int]] = set()
         """The processes that are being decommissioned, by server name and generation."""
-        self._backends = {name: [name] for name in fleet.setup.server_names}
+        self._backends = {name: [name] for name in fleet.all}
         """The servers behind each address that clients connect to, in round-robin order."""
+        self.leaves = [RealLeaf(self, fleet.all[name]) for name in fleet.setup.leaf_node_names]
         self._unknown_by_name: set[str] = set()
         self._lines: list[LiveLine] = []
         self._is_over = False
 
     def start_clients_and_monitoring(self) -> None:
         """Start the clients and the monitoring. The servers are already running."""
-        for host in self.hosts:
+        for host in self._fleet.remaining_hosts:
             self._start_monitoring_server(host)
         self.workload.start()
         self._probe_and_record_exits()
@@ -103,7 +104,7 @@ class RealCluster:
         """Probe starting servers, and record each exit. A server may stop if it finds its files corrupted."""
         if self._is_over:
             return
-        for host in self.hosts:
+        for host in self._fleet.remaining_hosts:
             self._fleet.probe_until_greeting(self._live, host)
             if report := host.describe_process_exit():
                 if host.files.is_damaged:
@@ -118,8 +119,8 @@ class RealCluster:
 
     @property
     def hosts(self) -> Sequence[RealHost]:
-        """The servers that are not permanently down."""
-        return self._fleet.remaining_hosts
+        """The servers that are not permanently down, without the leaf nodes."""
+        return self._fleet.hub_hosts
 
     @property
     def clients(self) -> Sequence[str]:
@@ -162,7 +163,8 @@ class RealCluster:
         if instead_of and instead_of not in gone:
             self._evacuating.add((instead_of, self._fleet.all[instead_of].generation))
         shared = [backends for backends in self._backends.values() if instead_of in backends]
-        backends = shared[0] if shared else min(self._backends.values(), key=len)
+        of_hub = [self._backends[each] for each in self._fleet.setup.server_names]
+        backends = shared[0] if shared else min(of_hub, key=len)
         backends[:] = [host.name, *(each for each in backends if each not in gone)]
         self._start_monitoring_server(host)
         return host
@@ -209,3 +211,36 @@ class RealCluster:
         members = self.monitor.members
         left = len(set(members) - self._fleet.gone)
         return left // 2 + 1 if 0 < 2 * left <= len(members) and not self.monitor.current_leader() else 0
+
+
+@final
+class RealLeaf:
+    """Implements ``Deployment`` for one real leaf node of ``hub``."""
+
+    clients: Final[tuple[str, ...]] = ()
+
+    def __init__(self, hub: RealCluster, host: RealHost) -> None:
+        self.hosts: Sequence[RealHost] = [host]
+        self._hub = hub
+
+    def leader(self) -> str | None:
+        """Return the leaf node's name, because it leads all its streams."""
+        return self.hosts[0].name
+
+    def step_down(self) -> None:
+        """Do nothing, because a leaf node has no peers."""
+
+    def reshape(self, members: tuple[str, ...]) -> None:
+        """Do nothing, because a leaf node has no peers."""
+
+    def retire(self, server: str) -> None:
+        """Put the leaf node into lame duck mode."""
+        self._hub.retire(server)
+
+    def configure(self, server: str, settings: Settings) -> None:
+        """Change the leaf node's settings from its next start."""
+        self._hub.configure(server, settings)
+
+    def reinstall(self, server: str, release: str) -> None:
+        """Switch the leaf node to the command for ``release``."""
+        self._hub.reinstall(server, release)

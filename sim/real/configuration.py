@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
@@ -102,8 +102,30 @@ def _to_plain_data(content: Content) -> object:
     return content.text if isinstance(content, Date) else content
 
 
+@final
+@dataclass(frozen=True, slots=True)
+class LeafWiring:
+    """A server's JetStream domain, and either the port on which it accepts leaf nodes or the ports that it dials."""
+
+    domain: str
+    port: int = 0
+    hub_ports: Sequence[int] = ()
+
+    def build_block(self) -> dict[str, object]:
+        """Return the ``leafnodes`` block. A hub advertises no address, because that would bypass the proxy."""
+        if self.port:
+            return {"listen": f"{LOOPBACK}:{self.port}", "no_advertise": True}
+        return {"remotes": [{"urls": [f"nats://{LOOPBACK}:{port}" for port in self.hub_ports]}]}
+
+
 def render_server_config(
-    host: RealHost, tuning: Tuning, settings: ServerSettings, proxy_ports: Mapping[str, int], *, accounts: bool
+    host: RealHost,
+    tuning: Tuning,
+    settings: ServerSettings,
+    proxy_ports: Mapping[str, int],
+    *,
+    accounts: bool,
+    leaf: LeafWiring | None = None,
 ) -> str:
     """Return a server's configuration as JSON, which is a subset of the configuration syntax.
 
@@ -116,6 +138,8 @@ def render_server_config(
         "sync_interval": settings.sync_interval_ms and f"{settings.sync_interval_ms}ms",
     }
     jetstream = tuning.blocks.get("jetstream", {}) | {name: value for name, value in changed.items() if value}
+    if leaf is not None:
+        jetstream["domain"] = leaf.domain
     config = tuning.blocks.get("", {}) | {
         "server_name": host.name,
         "listen": f"{LOOPBACK}:{host.ports.client}",
@@ -127,6 +151,8 @@ def render_server_config(
     if proxy_ports:
         host.wiring.proxy_ports.update(proxy_ports)
         config["cluster"] = tuning.blocks.get("cluster", {}) | host.wiring.build_cluster_block(host.name, proxy_ports)
+    if leaf is not None:
+        config["leafnodes"] = leaf.build_block()
     if accounts:
         config["accounts"] = {"$SYS": {"users": [{"user": OPERATOR.name, "password": OPERATOR.password}]}}
     return json.dumps(config, indent=2, ensure_ascii=False) + "\n"

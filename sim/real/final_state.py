@@ -63,6 +63,7 @@ class FinalState:
         """Return the records of the final state. ``streams`` names the streams that the plan created."""
         if self._session is None:
             return []
+        self._session.domains = self._fleet.domains
         self._session.connect_with_retries()
         self._live.run_until(
             self._live.now + API_TIMEOUT_NS,
@@ -113,11 +114,11 @@ class FinalState:
                 self._live.run_until(self._live.now + _SETTLE_NS)
 
     def _stream_replica_servers(self, stream: str) -> tuple[str, ...]:
-        return (
-            tuple(sorted(self._infos[stream].cluster.member_names(self._fleet.all)))
-            if self._fleet.is_cluster
-            else self._app.servers
-        )
+        if (domain := self._fleet.domains.get(stream, "")) in self._fleet.setup.leaf_node_names:
+            return (domain,)
+        if self._fleet.is_cluster:
+            return tuple(sorted(self._infos[stream].cluster.member_names(self._fleet.all)))
+        return tuple(host.name for host in self._fleet.hub_hosts if host in self._hosts)
 
     def _read_jsz_streams(self) -> dict[str, dict[str, StreamDetail] | None]:
         """Return the streams on each server's ``/jsz`` page, or None for a server without that page."""
@@ -177,7 +178,9 @@ class FinalState:
             elsewhere = {
                 name for name in known if name not in self._infos or server not in self._stream_replica_servers(name)
             }
-            records.append(Listed(self._at, server, tuple(sorted({*streams, *elsewhere, *consumers}))))
+            domain, names = self._fleet.setup.find_domain(server), sorted({*streams, *elsewhere, *consumers})
+            listed = [name for name in names if self._fleet.domains.get(name.partition("/")[0], domain) == domain]
+            records.append(Listed(self._at, server, tuple(listed)))
         return records
 
     def _build_consumer_position_records(self, held: dict[str, dict[str, StreamDetail]]) -> list[Record]:

@@ -17,7 +17,7 @@ from sim.clients.real_time import Live
 from sim.faults import Ambush
 from sim.plans.locations import Locations
 from sim.plans.plan import Plan
-from sim.real.configuration import Tuning, render_server_config
+from sim.real.configuration import LeafWiring, Tuning, render_server_config
 from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch_monitoring_page
 from sim.real.processes import RealHost, Supervisor
 from sim.real.route_cues import RouteCues
@@ -64,6 +64,11 @@ class Fleet:
         self._greeted: dict[tuple[str, int], bool] = {}
         """Whether each probed process, by server name and generation, has greeted a client."""
         self.all: dict[str, RealHost] = {}
+        """The servers and the leaf nodes."""
+        self.domains = Locations(self.setup, plan.clients or ()).domains
+        """The JetStream domain of each stream, if there are leaf nodes."""
+        self._hub_ports: dict[tuple[str, str], int] = {}
+        """The port of the proxy through which each leaf node reaches each server of the hub."""
         self.gone: set[str] = set()
         """The servers that are permanently down."""
         self.settings: dict[str, ServerSettings] = {}
@@ -75,6 +80,8 @@ class Fleet:
         self._has_accounts = any(fault.needs_accounts() for fault in plan.faults)
         for _ in range(self.setup.servers):
             self.add_stopped_server()
+        for name in self.setup.leaf_node_names:
+            self.all[name] = RealHost(supervisor, name, installation.folder, installation.start, self._render_config)
 
     def prepare_network(self, plan: Plan) -> None:
         """Create the event queue and the network for a plan. Existing routes are closed, and reconnect through it."""
@@ -90,12 +97,17 @@ class Fleet:
 
     @property
     def remaining_hosts(self) -> list[RealHost]:
-        """The servers that are not permanently down."""
+        """The servers and leaf nodes that are not permanently down."""
         return [host for name, host in self.all.items() if name not in self.gone]
+
+    @property
+    def hub_hosts(self) -> list[RealHost]:
+        """The remaining servers that are not leaf nodes."""
+        return [host for host in self.remaining_hosts if host.name not in self.setup.leaf_node_names]
 
     def add_stopped_server(self) -> RealHost:
         """Add a stopped server with the next free name."""
-        name, installation = server_name(len(self.all) + 1), self.installation
+        name, installation = server_name(len(self.relay.ports) + 1), self.installation
         host = self.all[name] = RealHost(
             self._supervisor, name, installation.folder, installation.start, self._render_config
         )
@@ -111,7 +123,8 @@ class Fleet:
             raise BadInputError(f"the servers did not start: {problem}")
         deadline = live.now + START_NS
         while self.is_cluster and any(
-            page and not page.meta_cluster.leader for page in self.fetch_jsz_pages(live).values()
+            page and not page.meta_cluster.leader and name not in self.setup.leaf_node_names
+            for name, page in self.fetch_jsz_pages(live).items()
         ):
             problem = next(filter(None, [host.describe_process_exit() for host in self.remaining_hosts]), "")
             if problem or live.now > deadline:
@@ -182,5 +195,15 @@ class Fleet:
     def _render_config(self, host: RealHost) -> str:
         settings = self.settings.get(host.name, ServerSettings())
         settings = replace(settings, tags=(*self.setup.tags.get(host.name, ()), *settings.tags))
-        ports = {each.name: self.relay.ports[each.name] for each in self.remaining_hosts if self.is_cluster}
-        return render_server_config(host, self._tuning, settings, ports, accounts=self._has_accounts)
+        domain = self.setup.find_domain(host.name)
+        if host.name in self.setup.leaf_node_names:
+            leaf = LeafWiring(domain, hub_ports=[self._find_hub_port(host.name, each) for each in self.hub_hosts])
+            return render_server_config(host, self._tuning, settings, {}, accounts=False, leaf=leaf)
+        ports = {each.name: self.relay.ports[each.name] for each in self.hub_hosts if self.is_cluster}
+        hub = LeafWiring(domain, host.ports.leaf) if domain else None
+        return render_server_config(host, self._tuning, settings, ports, accounts=self._has_accounts, leaf=hub)
+
+    def _find_hub_port(self, leaf: str, hub: RealHost) -> int:
+        if (leaf, hub.name) not in self._hub_ports:
+            self._hub_ports[leaf, hub.name] = self.relay.start_forwarding_between(leaf, hub.name, hub.ports.leaf)
+        return self._hub_ports[leaf, hub.name]

@@ -163,8 +163,10 @@ class Monitor:
         ]
         if leading or not stream:
             return max(leading)[1] if leading else None
-        claims = (name for name, held in self.streams.items() if stream in held and held[stream].cluster.leader == name)
-        return None if self._terms else next(claims, None)  # The servers have no /raftz page.
+        copies = {name: held[stream] for name, held in self.streams.items() if stream in held}
+        # A stream with one replica has no Raft group, and some servers have no /raftz page.
+        claims = [name for name, copy in copies.items() if copy.config.num_replicas <= 1 or not self._terms]
+        return next((name for name in claims if copies[name].cluster.leader == name), None)
 
     def _record_stream_counters(self, host: RealHost, page: Jsz | None) -> None:
         if page is None or self.is_stopped:

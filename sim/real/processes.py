@@ -48,6 +48,7 @@ class Ports(NamedTuple):
     client: int
     route: int
     monitor: int
+    leaf: int
 
 
 def _reserve_tcp_port() -> socket.socket:
@@ -67,8 +68,8 @@ class Supervisor:
         self.wiring = ClusterWiring("test", _reserve_tcp_port)
 
     def reserve_ports(self, server: str = "") -> Ports:
-        """Return the three ports of a server."""
-        ports = Ports(*(self.wiring.get_port(server, listener) for listener in ("clients", "routes", "http")))
+        """Return the ports of a server."""
+        ports = Ports(*(self.wiring.get_port(server, listener) for listener in ("clients", "routes", "http", "leaves")))
         if sys.platform != "linux":  # Elsewhere, the server could not listen on a bound port.
             self.wiring.close()
         return ports

@@ -39,7 +39,7 @@ from sim.world.setup import Setup
 from sim.world.world import World
 
 SERVERS_MAX: Final = 15
-_SIMULATED_ONLY: Final = {"leaf_clusters": "leaf nodes", "operator_mode": "servers in operator mode"}
+_SIMULATED_ONLY: Final = {"leaf_clusters": "clusters of leaf nodes", "operator_mode": "servers in operator mode"}
 LAG_NS: Final[Nanos] = SECOND
 """The checkers tolerate delays up to this length, so a longer stall of this process is reported."""
 _STABLE_SAMPLES: Final = 3
@@ -161,8 +161,9 @@ def _check_playable(scenario: Scenario, plan: Plan, *, upgrades: bool) -> None:
         raise BadPlanError(f"only the simulator can run {what}; run {scenario.name} without --start")
     if not any(isinstance(action, AddStream | Send | Ask | Meddle) for action in plan.clients or ()):
         raise BadPlanError("the plan creates no stream that real servers could be tested with; add `add_stream`")
-    if len(plan.server_names) > SERVERS_MAX:
-        raise BadPlanError(f"the plan has {len(plan.server_names)} servers, but --start runs at most {SERVERS_MAX}")
+    servers = len(plan.server_names) + (plan.setup or Setup()).leaf_nodes
+    if servers > SERVERS_MAX:
+        raise BadPlanError(f"the plan has {servers} servers, but --start runs at most {SERVERS_MAX}")
     if upgrades and not any(isinstance(fault, Upgrade) for fault in plan.faults):
         raise BadPlanError("--upgrade-to needs a plan with an `upgrade` fault, such as the scenario `upgrade`")
 
@@ -199,9 +200,9 @@ def _play_plan(fleet: Fleet, plan: Plan, interrupted: threading.Event, *, ends_e
     first, live = dict(fleet.versions), Live(fleet.world, fleet.relay.poller, interrupted)
     history = History(live)
     cluster = RealCluster(live, history, fleet, plan.clients or ())
-    cast = fleet.setup.server_names, client_names(plan.clients or ()), cluster.workload.consumers
+    cast = tuple(fleet.all), client_names(plan.clients or ()), cluster.workload.consumers
     history.add(Began(plan.scenario, fleet.world.seed, *cast, plan=plan.as_data(), tags=plan.tags(), real=True))
-    Nemesis(fleet.world, fleet.network, history, cluster).schedule_faults(plan)
+    Nemesis(fleet.world, fleet.network, history, cluster, cluster.leaves).schedule_faults(plan)
     played = _Played(history, epoch_ns=live.epoch_ns)
     try:
         cluster.start_clients_and_monitoring()

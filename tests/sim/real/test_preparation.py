@@ -177,7 +177,7 @@ def test_example_plans_run_unchanged_on_real_servers(path: Path) -> None:
         (["leader_crash", "--start", "sh {config}", "--keep", str(ROOT)], "is not empty"),
         (["leader_crash", "--keep", "new"], "add --start"),
         (["raft_group", "--start", "sh {config}"], "creates no stream"),
-        (["leaf_clusters", "--start", "sh {config}"], "only the simulator can run leaf nodes"),
+        (["leaf_clusters", "--start", "sh {config}"], "only the simulator can run clusters of leaf nodes"),
         (["leader_crash", "--start", "sh -c 'echo bad flag; exit 7' {config}"], "code 7; its log ends with: bad flag"),
     ],
 )

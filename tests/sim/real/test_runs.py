@@ -6,21 +6,29 @@ import json
 import re
 import shlex
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from refjs.cli.main import main
+from refjs.core.types.units import SECOND
 from sim import faults as f
 from sim.checkers.verdict import Kind
-from sim.histories.history import load
-from sim.histories.records import Completed, Invoked, Mark, Marked, Observed, Placed
-from sim.plans.actions import AddStream, Publish, default_workload
+from sim.clients.info_responses import Placement
+from sim.clients.real_time import Live
+from sim.histories.history import History, load
+from sim.histories.records import Completed, Delivered, Invoked, Mark, Marked, Observed, Placed
+from sim.plans.actions import AddConsumer, AddStream, Publish, Work, default_workload
 from sim.plans.plan import Plan
+from sim.real.monitoring import Monitor, StreamDetail
+from sim.real.processes import RealHost, Supervisor
 from sim.real.runner import run_real
 from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.whatif import whatif
 from sim.world.releases import Release
 from sim.world.setup import Setup
+from sim.world.world import World
 
 SERVE = f"{shlex.quote(sys.executable)} -m refjs serve"
 REFJS = f"{SERVE} -c {{config}}"
@@ -137,3 +145,36 @@ def test_a_dead_server_is_removed_after_its_peers_have_restarted(nats_server_bin
     run = run_real(SCENARIOS["replacement"], 1, plan, start=f"{nats_server_binary} -c {{config}}", keep=tmp_path).run
 
     assert [mark.server for mark in run.history.of(Marked) if mark.mark is Mark.REMOVED] == ["n2"]
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+def test_a_partition_cuts_a_leaf_node_off_from_its_hub(nats_server_binary: Path) -> None:
+    """The hub's mirror gets nothing while the leaf node is cut off, and has every message in the end."""
+    clients = (
+        AddStream(0, replicas=1, leaf_node="leaf1"),
+        AddStream(0, "COPY", 1, mirror="ORDERS"),
+        AddConsumer(0, "COPY"),
+        Publish(0, "p1", 30, 500),
+        Work(0, "w1", stream="COPY"),
+    )
+    plan = Plan(15_001, 35_000, (f.Partition(8_000, 7_000, ("leaf1",)),), clients, Setup(1, leaf_nodes=1))
+
+    history = run_real(whatif(), 1, plan, start=f"{shlex.quote(str(nats_server_binary))} -c {{config}}").run.history
+
+    assert not [each for each in history.of(Delivered) if 9 * SECOND < each.at < 15 * SECOND]
+    assert [each for each in history.of(Completed) if 9 * SECOND < each.at < 15 * SECOND]
+    held = {(each.server, each.stream): each.last_seq for each in history.of(Observed)}
+    assert held == {("leaf1", "ORDERS"): 30, ("n1", "COPY"): 30}
+
+
+def test_the_leader_of_a_stream_with_one_replica_is_the_server_that_has_it() -> None:
+    """Such a stream has no Raft group on nats-server, although the cluster has other groups."""
+    live = Live(World(0))
+    with closing(live.poller), closing(Supervisor()) as supervisor:
+        monitor = Monitor(live, History(live), is_cluster=True)
+        host = RealHost(supervisor, "n1", Path(), (), lambda _: "")
+        monitor._record_leader_changes(host, {}, is_meta=True)
+        monitor.streams = {"n1": {}, "n2": {"ORDERS": StreamDetail("ORDERS", cluster=Placement(leader="n2"))}}
+
+        assert monitor.current_leader("ORDERS") == "n2"
