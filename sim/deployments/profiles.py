@@ -91,6 +91,8 @@ class Profile:
     """Whether a silent peer keeps its route and its subscriptions for 60 to 90 s (NRG D15)."""
     has_consumer_groups: bool = False
     """Whether each replicated consumer has a leader of its own (NRG D12, ``sim.deployments.consumer_leaders``)."""
+    resumes_copying_slowly: bool = False
+    """Whether a mirror or source needs 10 s to a few minutes to replace a lost consumer (NRG D17)."""
     without: tuple[Guarantee, ...] = ()
     """The guarantees of availability that the servers lack in every run. An application's servers lack more."""
     contested: bool = False
@@ -176,6 +178,7 @@ def build_profile(release: str) -> Profile:
         counter_campaign=800 * MILLISECOND,
         trusts_open_routes=True,
         has_consumer_groups=True,
+        resumes_copying_slowly=True,
         without=(
             *_SLOW_FAILOVER,
             *(() if _IGNORES_RETRIES_IN_FLIGHT.includes(release) else [Guarantee.EXACT_CONFLICTS]),

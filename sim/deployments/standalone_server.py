@@ -75,6 +75,7 @@ class _Machine(Machine[Event]):
         self._sync_always = sync_always
         self.port = Port(server)
         self.configuration = Configuration(setup)
+        self.profiles = ServerProfiles(setup, SAFE)
         self._store = Store(server.name, server.disk, self.configuration.keys)
         self._replies = DurableReplies(auditor, self._store)
         self.broker: Broker | None = None
@@ -87,6 +88,7 @@ class _Machine(Machine[Event]):
         self._replies = DurableReplies(self._auditor, self._store)
         self.configuration.defers_fsync = not self._sync_always or self._server.disk.is_lax
         options = self.configuration.build_broker_options(self.configuration.build_server_options(self._server.name))
+        options.resumes_copying_slowly = self.profiles[self._server.name].resumes_copying_slowly
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
         self.judge.watch(self.broker)
 
@@ -203,12 +205,11 @@ class StandaloneServer(Served):
         rng = world.stream(f"server {name}")
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
         self._auditor = Auditor(history)
-        self._profiles = ServerProfiles(setup, SAFE)
         if setup.sync_interval:
             sync_always = setup.sync_interval_ns == 0
         self._machine = _Machine(self._server, rng, self._auditor, setup, sync_always=sync_always)
         self._server.install(self._machine)
-        self._server.disk.adopt(self._profiles[name].disk_behaviour)
+        self._server.disk.adopt(self._machine.profiles[name].disk_behaviour)
 
     @property
     def hosts(self) -> Sequence[Server[Event]]:
@@ -238,7 +239,7 @@ class StandaloneServer(Served):
     def configure(self, server: str, settings: Settings) -> None:
         """Change the configuration of the server."""
         assert server == self._server.name
-        self._profiles.configure(self._server.disk, settings)
+        self._machine.profiles.configure(self._server.disk, settings)
         reloaded = self._machine.configuration.apply_settings(settings)
         if reloaded is not None:
             self._server.receive(reloaded)
@@ -252,7 +253,7 @@ class StandaloneServer(Served):
     def reinstall(self, server: str, release: str) -> None:
         """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""
         assert server == self._server.name
-        self._profiles.install(self._server.disk, release)
+        self._machine.profiles.install(self._server.disk, release)
 
     def observe(self) -> None:
         """Record the server's final state, and check its invariants."""

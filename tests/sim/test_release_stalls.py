@@ -85,3 +85,24 @@ def test_silent_server_keeps_its_subscriptions(release: str, *, times_out: bool)
     history = play(release, Pause(15_000, 25_000), replicas=1)
 
     assert (max(each.attempts for each in history.of(Completed)) <= 11) == times_out
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("release", "down", "stalls"), [("2.15", 8, (10, 20)), ("2.15", 24, (50, 60)), ("refjs", 24, (24, 27))]
+)
+def test_mirror_resumes_after_its_origin_has_restarted(release: str, down: int, stalls: tuple[int, int]) -> None:
+    """nats-server notices the silence within 20 s. If its first request is lost, it waits 40 s for the next one."""
+    clients = (
+        AddStream(0, replicas=1, leaf_node="leaf1"),
+        AddStream(0, "COPY", 1, mirror="ORDERS"),
+        AddConsumer(0, "COPY"),
+        Publish(12_000, "p1", 20, 500),
+        Work(12_000, "w1", stream="COPY"),
+    )
+    setup = Setup(1, release=release, leaf_nodes=1)
+    plan = Plan(40_000, 90_000, (Kill(15_000, down * 1_000, "leaf1"),), clients, setup)
+
+    stall = measure_failure_impact(run(whatif(), 1, plan).history).consumer_stall_seconds
+
+    assert stalls[0] - 0.5 < (stall or 0) < stalls[1]

@@ -72,3 +72,5 @@ class BrokerOptions:
     """How much work one turn may do before the other clients are served (docs/decisions/0030)."""
     sizes: Sizes = field(default_factory=Sizes)
     """The sizes of pages, caches, segments and steps. Only tests change them."""
+    resumes_copying_slowly: bool = False
+    """Whether a mirror or source recovers with the timeouts of nats-server. Only an imitated release sets this."""

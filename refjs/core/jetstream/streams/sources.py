@@ -59,6 +59,10 @@ _FIRST_ANSWER_MAX: Final[Nanos] = 1 * SECOND
 """The timeout of the first request in a cluster. After a restart, the origin may not have a leader yet."""
 _RETRY_FIRST: Final[Nanos] = 1 * SECOND
 _RETRY_MAX: Final[Nanos] = 60 * SECOND
+_SLOW_ANSWER_MAX: Final[Nanos] = 30 * SECOND
+_SLOW_RETRY_STEP: Final[Nanos] = 10 * SECOND
+_SLOW_RETRY_MAX: Final[Nanos] = 120 * SECOND
+"""These three apply with ``resumes_copying_slowly``, which also checks for silence only once per ``_SILENCE_MAX``."""
 _STALLS_MAX: Final = 3
 """The number of heartbeats that report a missing flow control reply before the stream info shows an error."""
 _TOKEN: Final = 8
@@ -215,8 +219,13 @@ class SourceReader(Worker):
 
     def work(self) -> None:
         """Retry the consumer request immediately if the origin's API subject now has a subscriber."""
-        if self._unheard and self._account.has_interest(self._unheard):
+        is_waiting = self._is_slow() and self._phase is _Phase.ANSWER
+        if self._unheard and not is_waiting and self._account.has_interest(self._unheard):
             self._recreate_consumer_after_delay()
+
+    def _is_slow(self) -> bool:
+        """Return whether the timeouts of nats-server apply. They do after the origin has answered once."""
+        return self._engine.options.resumes_copying_slowly and self._heard is not None
 
     def _enter_phase_with_timeout(self, phase: _Phase, duration: Nanos) -> None:
         self._phase = phase
@@ -230,8 +239,11 @@ class SourceReader(Worker):
     def _retry_with_backoff(self, error: ApiError | None) -> None:
         """Record an error and retry the consumer request with exponential backoff (STR-MIR-010)."""
         self._error = error
-        self._enter_phase_with_timeout(_Phase.RETRY, min(_RETRY_FIRST << self._failures, _RETRY_MAX))
+        delay = min(_RETRY_FIRST << self._failures, _RETRY_MAX)
         self._failures = min(self._failures + 1, 16)
+        if self._is_slow():
+            delay = min(self._failures * _SLOW_RETRY_STEP, _SLOW_RETRY_MAX)
+        self._enter_phase_with_timeout(_Phase.RETRY, delay)
 
     def _advance_phase_on_timeout(self, _: Nanos) -> None:
         match self._phase:
@@ -255,7 +267,7 @@ class SourceReader(Worker):
         heard = self._engine.now if self._heard is None else self._heard
         left = heard + _SILENCE_MAX - self._engine.now
         if left > 0:
-            self._enter_phase_with_timeout(_Phase.MESSAGES, left)
+            self._enter_phase_with_timeout(_Phase.MESSAGES, _SILENCE_MAX if self._is_slow() else left)
         else:
             self._recreate_consumer_after_delay()
 
@@ -296,7 +308,8 @@ class SourceReader(Worker):
             self._send_api_request(request.subject(), inbox, block, request.encode_body())
         is_first = self._heard is None and not self._failures and self.source.external is None
         may_be_electing = is_first and not self._engine.cluster_view.is_standalone
-        self._enter_phase_with_timeout(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else _ANSWER_MAX)
+        timeout = _SLOW_ANSWER_MAX if self._is_slow() and self.source.consumer is None else _ANSWER_MAX
+        self._enter_phase_with_timeout(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else timeout)
 
     def _detects_reused_seqs(self) -> bool:
         return self._engine.profile.sources_report_origin and self._engine.cluster_view.rules >= RULES_11
