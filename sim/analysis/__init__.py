@@ -1,8 +1,19 @@
-"""Analyses of a history other than verdicts: publish outcomes, failover times and per-server timelines."""
+"""Analyses of a history other than verdicts: its figures, publish outcomes, failover times and per-server timelines."""
 
 from sim.analysis.failover import failovers
+from sim.analysis.figures import Figures, measure
 from sim.analysis.lanes import Role, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import collect
 
-__all__ = ["PublishOutcome", "Role", "collect", "failovers", "groups", "lanes", "publish_outcomes"]
+__all__ = [
+    "Figures",
+    "PublishOutcome",
+    "Role",
+    "collect",
+    "failovers",
+    "groups",
+    "lanes",
+    "measure",
+    "publish_outcomes",
+]

@@ -56,10 +56,14 @@ class Publisher:
         self._stopped = False
 
     def start(self) -> None:
-        """Connect to a server and immediately publish the next message."""
+        """Connect to a server, and publish the next message as soon as it is due."""
         self.up = True
         self._session.connect_with_retries()
-        self._publish_next()
+        wait = self._action.from_ms * MILLISECOND - self._app.world.now
+        if wait > 0:
+            self._session.call_later(wait, self._publish_next)
+        else:
+            self._publish_next()
 
     def stop(self) -> None:
         """Stop publishing new messages."""
@@ -74,7 +78,8 @@ class Publisher:
         self._again = False
 
     def _publish_next(self) -> None:
-        if self._stopped or (self._count == self._last and not self._again):
+        is_over = 0 < self._action.until_ms * MILLISECOND <= self._app.world.now
+        if self._stopped or is_over or (self._count == self._last and not self._again):
             return
         if not self._again:
             self._count += 1
@@ -136,7 +141,8 @@ class Publisher:
         one_in = self._action.again_one_in
         self._again = not self._again and one_in > 0 and self._count % one_in == 0 and outcome is Outcome.OK
         pause = max(self._action.every_ms, self._action.again_after_ms if self._again else 0)
-        self._session.call_later(pause * MILLISECOND, self._publish_next)
+        spent = self._app.world.now - self._invoked if self._action.until_ms else 0
+        self._session.call_later(max(0, pause * MILLISECOND - spent), self._publish_next)
 
     def _record_outcome(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
         now, attempts = self._app.world.now, max(1, self._attempts)

@@ -17,6 +17,7 @@ from sim.clients.puller import ALONE, PULL_EXPIRES_NS, Puller, Turn
 from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import AckConfirmed, Acked, Delivered, Heard
 from sim.plans.actions import Work
+from sim.plans.work_times import draw_work_time
 
 Reply = Literal["ack", "nak", "term", "progress"]
 
@@ -87,7 +88,7 @@ class Handler:
         metadata = parse_ack_metadata(message.reply, self._app.epoch_ns)
         details = message.payload.decode(), metadata.consumer_seq, self._puller.asked, metadata.pending, metadata.stored
         self._app.history.add(Delivered(now, client, self._consumer, metadata.seq, metadata.delivery, *details))
-        self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
+        self._free_at = max(now, self._free_at) + draw_work_time(self._action, metadata.seq, metadata.delivery)
         self._in_hand[message.reply] = metadata.seq
         self._session.call_later(
             self._free_at - now, partial(self._ack_nak_term_or_ignore, message.reply, metadata.delivery)

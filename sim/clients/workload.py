@@ -51,6 +51,7 @@ from sim.plans.actions import (
     Meddle,
     PauseConsumer,
     Play,
+    Program,
     Publish,
     Pull,
     Purge,
@@ -92,6 +93,8 @@ class Workload:
         worked_on = [action for action in actions if isinstance(action, Pull | Work)]
         self.consumers = tuple(dict.fromkeys(f"{action.stream}/{action.consumer}" for action in worked_on))
         self.endpoints = (ADMINISTRATOR, *client_names(actions))
+        self.programs: set[str] = set()
+        """The users' programs that the scenario runs."""
         self._app = app
         self._actions = actions
         self._administrator = Administrator(app, ADMINISTRATOR)
@@ -155,12 +158,19 @@ class Workload:
                 self._queue_and_run_blocking_client(action)
             case Backup():
                 self._run_when_created(action.stream, partial(self._queue_and_run_blocking_client, action))
-            case CrashService():
-                raise BadPlanError(f"the crash_service at {action.at_ms} ms is valid only for an application")
-            case Step():
-                raise BadPlanError(f"the step at {action.at_ms} ms is valid only in the raft_steps scenario")
+            case CrashService() | Step() | Program():
+                self._check_run_elsewhere(action)
             case _:
                 self._start_client(action)
+
+    def _check_run_elsewhere(self, action: CrashService | Step | Program) -> None:
+        """Raise ``BadPlanError`` unless the scenario performs the action itself."""
+        if isinstance(action, CrashService):
+            raise BadPlanError(f"the crash_service at {action.at_ms} ms is valid only for an application")
+        if isinstance(action, Step):
+            raise BadPlanError(f"the step at {action.at_ms} ms is valid only in the raft_steps scenario")
+        if action.client not in self.programs:
+            raise BadPlanError(f"the plan lacks the code of the program {action.client}; run its experiment instead")
 
     def _queue_and_run_blocking_client(self, action: Examination) -> None:
         """Queue a client that makes blocking calls, and run the queued clients one after another."""

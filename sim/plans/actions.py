@@ -111,6 +111,10 @@ class Publish(_Action, tag="publish", frozen=True):
     """The subject to publish to. The default for the stream ``ORDERS`` is ``orders.new``."""
     padding: Padding = 0
     """The number of padding bytes that each message carries in a header."""
+    from_ms: Millis = 0
+    """With ``until_ms``, the time of the first publish. The client connects at ``at_ms``."""
+    until_ms: Millis = 0
+    """If set, the client stops at this time, and ``every_ms`` counts from each publish instead of from its response."""
 
 
 @final
@@ -289,6 +293,12 @@ class Work(_Action, tag="work", frozen=True):
     consumer: Name = CONSUMER
     nak_again: Number = 0
     """The number of additional times that the client naks a message after the first nak."""
+    work_p99_ms: Millis = 0
+    """If set, the time for a delivery is log-normal, with the median ``work_ms`` and this 99th percentile."""
+    work_samples_ms: tuple[Millis, ...] = ()
+    """If set, the time for each delivery is drawn from these values."""
+    work_seed: Number = 0
+    """The seed of the drawn times."""
 
 
 @final
@@ -461,6 +471,13 @@ class CrashService(_Action, tag="crash_service", frozen=True):
     lasting_ms: Millis
 
 
+@final
+class Program(_Action, tag="program", frozen=True):
+    """A user's coroutine or SimPy process starts. Only its `Experiment` has the code, and can run the plan."""
+
+    client: Name
+
+
 Administration = Purge | Update | UpdateConsumer | PauseConsumer | Delete | DeleteMessages | RemovePeer
 """The administrator actions that are sent only once, and are not retried after an error response."""
 
@@ -494,6 +511,7 @@ Action = (
     | Crash
     | Step
     | CrashService
+    | Program
 )
 
 Serving = Publish | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
@@ -529,7 +547,9 @@ def appending(*, publishers: int = 2, every_ms: int = 200, count: int = 1_000) -
 
 def client_names(actions: tuple[Action, ...]) -> tuple[str, ...]:
     """Return the names of a plan's clients, in order of first appearance."""
-    return tuple(dict.fromkeys(action.client for action in actions if isinstance(action, Serving | Examination)))
+    return tuple(
+        dict.fromkeys(action.client for action in actions if isinstance(action, Serving | Examination | Program))
+    )
 
 
 def describe_action(action: Action) -> str:
@@ -554,6 +574,8 @@ def describe_action(action: Action) -> str:
             return f"{action.service} crashes, and restarts after {action.lasting_ms / 1000:g} s"
         case Step():
             return action.event
+        case Program():
+            return f"the program {action.client} starts"
         case Purge() | Update() | UpdateConsumer() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():
             return _describe_administration(action)
         case _:
@@ -584,6 +606,7 @@ def _describe_workload_action(action: Serving) -> str:
                 action.ids
             ]
             messages = f"{action.count:,} messages" if action.count > 1 else "one message"
+            pace += f", from {action.from_ms / 1000:g} s until {action.until_ms / 1000:g} s" if action.until_ms else ""
             return f"publishes {messages} to {action.stream}{pace}{ids}"
         case Contend():
             often, keys = format_count(action.count, "time"), format_count(action.keys, "key")
@@ -647,6 +670,10 @@ def _describe_administration(action: Administration) -> str:
 def _describe_ack_behaviour(work: Work) -> str:
     """Describe how a worker acknowledges the messages that it receives."""
     slowly = f", {work.work_ms / 1000:g} s on each message" if work.work_ms else ""
+    if work.work_samples_ms:
+        slowly = f", {min(work.work_samples_ms) / 1000:g} to {max(work.work_samples_ms) / 1000:g} s on each message"
+    elif work.work_p99_ms:
+        slowly += f" in the median and {work.work_p99_ms / 1000:g} s at the 99th percentile"
     delay = f" with a delay of {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""
     again = f" {work.nak_again + 1} times" if work.nak_again else ""
     manners = (

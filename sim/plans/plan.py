@@ -99,7 +99,7 @@ _SELDOM: Final = (
 
 _SELDOM_DONE: Final = frozenset(
     {"again_after_ms", "ignore_one_in", "last", "nak_again", "seq", "max_memory", "sync_interval_ms", "together"}
-    | {"profile"}
+    | {"profile", "from_ms", "until_ms", "work_p99_ms", "work_seed"}
 )
 """The fault and action fields that are written to a plan only if they are not 0."""
 

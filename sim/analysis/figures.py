@@ -1,0 +1,126 @@
+"""The figures that describe a run's effect on its clients. Experiments and ``refjs sim whatif`` both report these."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from math import ceil
+
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from sim.analysis.flows import Flows, Key
+from sim.analysis.losses import find_lost, find_shortfall_of_consumer, find_shortfall_of_copy
+from sim.analysis.outcomes import is_content_known
+from sim.analysis.stalls import measure_consumer_stall, measure_publish_stall, measure_recovery
+from sim.checkers.evidence import collect
+from sim.histories.history import History
+from sim.histories.records import Acked, Outcome
+from sim.histories.unknown import UNKNOWN, Unknown
+from sim.plans.actions import Action
+
+
+@dataclass(frozen=True, slots=True)
+class Figures:
+    """What a run did to its clients. A figure that the run has not revealed is ``UNKNOWN``."""
+
+    acknowledged: int
+    """The messages that a stream acknowledged."""
+    refused: int
+    """The publishes that certainly failed."""
+    unanswered: int
+    """The publishes whose outcome the client never learnt."""
+    lost: int | Unknown
+    """The acknowledged messages that their stream has lost, or that one of its mirrors or sources will never get."""
+    missed: int | Unknown
+    """The acknowledged messages that were gone before a worker received them, for the worst consumer."""
+    backlog: int | Unknown
+    """The stored messages that have not arrived at the end, for the worst consumer or copy."""
+    duplicated: int
+    """The repeated deliveries of a message, for the worst consumer."""
+    stored_twice: int | Unknown
+    """The additional copies of messages that retries have stored."""
+    stall_seconds: float | Unknown
+    """The longest time that a publisher waited for an acknowledgement, across retries and abandoned messages."""
+    consumer_stall_seconds: float | Unknown
+    """The longest time for which all workers of a consumer were idle while publishers were sending."""
+    recovery_seconds: float | Unknown
+    """The time from the end of the last fault until publishers, consumers and copies had caught up."""
+    latency_p50_ms: float | Unknown
+    """The median time from a publish to its acknowledgement. An unanswered publish counts as the slowest."""
+    latency_p99_ms: float | Unknown
+    end_to_end_p50_seconds: float | Unknown
+    """The median time from a publish to a worker's ack. A message that no worker finished counts as the slowest."""
+    end_to_end_p99_seconds: float | Unknown
+
+
+def measure(history: History) -> Figures:
+    """Return the figures of a history, which may come from a simulated or from a real cluster."""
+    evidence = collect(history)
+    return measure_flows(Flows(evidence), (evidence.plan and evidence.plan.clients) or ())
+
+
+def measure_flows(flows: Flows, clients: Sequence[Action]) -> Figures:
+    """Do the same as ``measure``. ``clients`` gives the workers' processing times."""
+    evidence, lost = flows.evidence, find_lost(flows)
+    publishes = [each for found in evidence.publishes.values() for each in found]
+    outcomes = Counter(each.outcome for each in publishes)
+    of_consumers = [find_shortfall_of_consumer(flows, name) for name in flows.deliveries]
+    of_copies = [find_shortfall_of_copy(flows, origin.copy) for origin in flows.origins]
+    latencies = sorted(each.completed - each.invoked for each in publishes if each.outcome is not Outcome.FAIL)
+    journeys = sorted(_list_end_to_end_times(flows))
+    repeats = (len(each) - len(set(map(flows.identify, each))) for each in flows.deliveries.values())
+    return Figures(
+        acknowledged=sum(map(len, flows.acknowledged.values())),
+        refused=outcomes[Outcome.FAIL],
+        unanswered=outcomes[Outcome.UNKNOWN],
+        lost=UNKNOWN if lost is None else len(lost),
+        missed=UNKNOWN if lost is None else max((len(each.gone) for each in of_consumers), default=0),
+        backlog=UNKNOWN if lost is None else max((len(each.pending) for each in of_consumers + of_copies), default=0),
+        duplicated=max(repeats, default=0),
+        stored_twice=_count_additional_copies(flows) if is_content_known(evidence) else UNKNOWN,
+        stall_seconds=_convert(measure_publish_stall(evidence), SECOND),
+        consumer_stall_seconds=_convert(measure_consumer_stall(flows, clients), SECOND),
+        recovery_seconds=_convert(measure_recovery(flows, clients), SECOND),
+        latency_p50_ms=_convert(_find_percentile(latencies, 50), MILLISECOND),
+        latency_p99_ms=_convert(_find_percentile(latencies, 99), MILLISECOND),
+        end_to_end_p50_seconds=_convert(_find_percentile(journeys, 50), SECOND, 3),
+        end_to_end_p99_seconds=_convert(_find_percentile(journeys, 99), SECOND, 3),
+    )
+
+
+def _count_additional_copies(flows: Flows) -> int:
+    """Count the copies of each acknowledged payload beyond the number of messages that have it."""
+    total = 0
+    for stream, acknowledged in flows.acknowledged.items():
+        wanted = Counter(each.value for each in acknowledged)
+        held = Counter[str]()
+        for node in flows.evidence.observed.get(stream, []):
+            held |= Counter(value for _, value in node.messages if value in wanted)
+        total += (held - wanted).total()
+    return total
+
+
+def _list_end_to_end_times(flows: Flows) -> Iterator[Nanos | Unknown]:
+    """Yield the time until each consumer had finished each message. Without explicit acks, a delivery finishes it."""
+    acks = {
+        (each.consumer, each.seq): each.at
+        for each in reversed(flows.evidence.of(Acked))
+        if each.kind in {"ack", "term"}
+    }
+    terms = flows.evidence.consumer_terms()
+    for consumer, deliveries in flows.deliveries.items():
+        needs_ack = consumer not in terms or terms[consumer].ack_policy == "explicit"
+        finished: dict[Key, Nanos | Unknown] = {
+            flows.identify(each): max(each.at, acks.get((consumer, each.seq), UNKNOWN)) if needs_ack else each.at
+            for each in reversed(deliveries)
+        }
+        for publish in flows.select_wanted(consumer, flows.list_expected(consumer.partition("/")[0])):
+            yield finished.get(flows.identify(publish), UNKNOWN) - publish.invoked
+
+
+def _find_percentile(ordered: Sequence[Nanos | Unknown], percent: int) -> Nanos | Unknown:
+    return ordered[ceil(len(ordered) * percent / 100) - 1] if ordered else UNKNOWN
+
+
+def _convert(time: Nanos | Unknown, unit: Nanos, digits: int = 2) -> float | Unknown:
+    return time if isinstance(time, Unknown) else round(time / unit, digits)
