@@ -10,6 +10,7 @@ Every run is checked for violations and can be replayed from its seed.
 - ``scenarios`` defines and runs the tests, and ``search`` looks for failing plans and shrinks them.
 - ``app`` runs a user's asyncio application in the simulated world.
 - ``whatif`` predicts the impact of failures on a user's configuration.
+- ``experiments`` builds plans from a description in Python, measures their runs, and sweeps over parameters.
 - ``real`` plays plans against real server processes.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
 - ``commands`` implements ``refjs sim`` (docs/study-failures/README.md).
@@ -29,6 +30,12 @@ if TYPE_CHECKING:
     from sim.deployments.jetstream_cluster import JetStreamCluster
     from sim.deployments.profiles import SAFE
     from sim.deployments.raft_group import RaftGroup
+    from sim.experiments.client import Client
+    from sim.experiments.experiment import Experiment
+    from sim.experiments.handler_times import LogNormal
+    from sim.experiments.result import Result
+    from sim.experiments.sweep import sweep
+    from sim.histories.unknown import UNKNOWN
     from sim.plans.plan import Plan, load_plan
     from sim.real.runner import RealRun, run_real
     from sim.scenarios.custom import load_scenario
@@ -55,6 +62,12 @@ else:
             "sim.deployments.jetstream_cluster": ("JetStreamCluster",),
             "sim.deployments.profiles": ("SAFE",),
             "sim.deployments.raft_group": ("RaftGroup",),
+            "sim.experiments.client": ("Client",),
+            "sim.experiments.experiment": ("Experiment",),
+            "sim.experiments.handler_times": ("LogNormal",),
+            "sim.experiments.result": ("Result",),
+            "sim.experiments.sweep": ("sweep",),
+            "sim.histories.unknown": ("UNKNOWN",),
             "sim.plans.plan": ("Plan", "load_plan"),
             "sim.scenarios.custom": ("load_scenario",),
             "sim.real.runner": ("RealRun", "run_real"),
@@ -70,12 +83,17 @@ else:
 __all__ = [
     "SAFE",
     "SCENARIOS",
+    "UNKNOWN",
+    "Client",
+    "Experiment",
     "JetStreamCluster",
+    "LogNormal",
     "Plan",
     "RaftGroup",
     "RealRun",
     "RefusedError",
     "Release",
+    "Result",
     "Run",
     "Scenario",
     "Servers",
@@ -99,5 +117,6 @@ __all__ = [
     "run",
     "run_real",
     "seconds",
+    "sweep",
     "timeline",
 ]

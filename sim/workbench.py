@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Final, final
+from typing import Final, Protocol, final
 from zlib import crc32
 
 import msgspec
@@ -19,11 +19,11 @@ from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
+from refjs.diagnosis.ack_mistakes import parse_ack_subject
 from refjs.support.durations import Duration, nanoseconds
 from refjs.testing.virtual import VirtualServer
 from sim.deployments.leafnodes.link import PORT, LeafLink
 
-_ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND
 """The largest amount of time that the workbench advances in one step.
 
@@ -92,6 +92,13 @@ class _Found(msgspec.Struct, frozen=True):
     message: _Message
 
 
+class Connection(Protocol):
+    """The client that has received a message."""
+
+    def send(self, data: bytes, /) -> None:
+        """Send raw protocol data to the server."""
+
+
 @final
 class Received:
     """A received message, with its stream sequence and delivery count.
@@ -99,11 +106,11 @@ class Received:
     The stream sequence and the delivery count are both 0 for a core NATS message.
     """
 
-    def __init__(self, bench: Workbench, message: MsgReceived) -> None:
+    def __init__(self, bench: Connection, message: MsgReceived) -> None:
         self.subject = message.subject.decode()
         self.text = message.payload.decode()
-        stored = message.reply.startswith(_ACK)  # $JS.ACK.<stream>.<consumer>.<delivery>.<sequence>...
-        self.delivery, self.seq = map(int, message.reply.split(b".")[4:6]) if stored else (0, 0)
+        ack = parse_ack_subject(message.reply)
+        self.delivery, self.seq = (0, 0) if ack is None else (ack.delivery, ack.seq)
         self._bench = bench
         self._reply = message.reply
 
@@ -190,9 +197,7 @@ class Workbench:
 
         Settings use their JetStream API names. Write durations as ``max_age="1h"``; a bare number is in nanoseconds.
         """
-        self._request_api(
-            f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **_durations_to_nanoseconds(settings)}
-        )
+        self._request_api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **convert_durations(settings)})
 
     def consumer(self, stream: str, name: str, **settings: object) -> None:
         """Create a durable consumer, which uses explicit acks by default.
@@ -200,19 +205,16 @@ class Workbench:
         Consumer settings use their JetStream API names, as in ``stream``. Raises ``RefusedError`` if the server rejects
         the request.
         """
-        config = {"durable_name": name, "ack_policy": "explicit", **_durations_to_nanoseconds(settings)}
+        config = {"durable_name": name, "ack_policy": "explicit", **convert_durations(settings)}
         self._request_api(f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
 
     def state(self, stream: str) -> State:
         """Return the current state of a stream."""
-        answer = self._request_api(f"STREAM.INFO.{stream}", {"subjects_filter": ">"})
-        return msgspec.json.decode(answer, type=_Info).state
+        return read_state(self._request_api(f"STREAM.INFO.{stream}", {"subjects_filter": ">"}))
 
     def last(self, stream: str, subject: str) -> tuple[Seq, str]:
         """Return the sequence and the text of a subject's last message, or raise ``RefusedError`` if there is none."""
-        answer = self._request_api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject})
-        message = msgspec.json.decode(answer, type=_Found).message
-        return message.seq, message.data.decode()
+        return read_message(self._request_api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject}))
 
     def publish(self, subject: str, text: str = "", head: Mapping[str, str] | None = None) -> Stored:
         """Publish a message with the headers ``head``, and return the stream's acknowledgement.
@@ -254,13 +256,7 @@ class Workbench:
         answers = self._request_all_replies(subject, body, block)
         if not answers:
             raise RefusedError(f"no response on {subject.decode()}")
-        answer = answers[0]
-        if headers.status_text(answer.headers):
-            raise RefusedError(f"no responders on {subject.decode()}")
-        refused = msgspec.json.decode(answer.payload, type=_Status).error
-        if refused is not None:
-            raise RefusedError(refused.description)
-        return answer.payload
+        return check_response(subject, answers[0])
 
     def _request_all_replies(self, subject: bytes, body: bytes, block: bytes) -> list[MsgReceived]:
         """Send a request and return all replies, which the broker delivers before ``send`` returns."""
@@ -279,21 +275,42 @@ class Workbench:
                 self._client.send(wire.PONG)
 
 
+def check_response(subject: bytes, answer: MsgReceived) -> bytes:
+    """Return the payload of the response to a request on ``subject``, or raise ``RefusedError`` if it is an error."""
+    if headers.status_text(answer.headers):
+        raise RefusedError(f"no responders on {subject.decode()}")
+    refused = msgspec.json.decode(answer.payload, type=_Status).error
+    if refused is not None:
+        raise RefusedError(refused.description)
+    return answer.payload
+
+
+def read_state(payload: bytes) -> State:
+    """Return the state in a stream's info."""
+    return msgspec.json.decode(payload, type=_Info).state
+
+
+def read_message(payload: bytes) -> tuple[Seq, str]:
+    """Return the sequence and the text in the response to a request for a message."""
+    message = msgspec.json.decode(payload, type=_Found).message
+    return message.seq, message.data.decode()
+
+
 def seconds(count: Duration) -> Nanos:
     """Convert a duration to nanoseconds, the unit of the JetStream API; a bare number is in seconds."""
     return nanoseconds(count, unit=SECOND)
 
 
-def _durations_to_nanoseconds(settings: Mapping[str, object]) -> dict[str, object]:
-    """Return ``settings`` with all durations in nanoseconds."""
-    return {name: _convert_duration_setting(name, value) for name, value in settings.items()}
+def convert_durations(settings: Mapping[str, object], unit: Nanos = 1) -> dict[str, object]:
+    """Return ``settings`` with all durations in nanoseconds. A bare number is multiplied by ``unit``."""
+    return {name: _convert_duration_setting(name, value, unit) for name, value in settings.items()}
 
 
-def _convert_duration_setting(name: str, value: object) -> object:
+def _convert_duration_setting(name: str, value: object, unit: Nanos) -> object:
     if name == "consumer_limits" and isinstance(value, Mapping):
-        return _durations_to_nanoseconds(value)
+        return convert_durations(value, unit)
     if name not in _DURATION_FIELDS:
         return value
     if isinstance(value, list | tuple):
-        return [_convert_duration_setting(name, each) for each in value]
-    return nanoseconds(value) if isinstance(value, str | timedelta) else value
+        return [_convert_duration_setting(name, each, unit) for each in value]
+    return nanoseconds(value, unit=unit) if isinstance(value, str | timedelta | int | float) else value

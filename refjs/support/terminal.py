@@ -43,7 +43,9 @@ def make_console(*, stderr: bool = False, soft_wrap: bool = False, file: IO[str]
     The console does not escape line feeds, so pass a value through ``escape_control_chars`` if the value must stay on
     one line.
     """
-    return _LiteralConsole(stderr=stderr, soft_wrap=soft_wrap, file=file, markup=False, emoji=False, highlight=False)
+    return _LiteralConsole(
+        stderr=stderr, soft_wrap=soft_wrap, file=file, markup=False, emoji=False, highlight=False, force_jupyter=False
+    )
 
 
 class _LiteralConsole(Console):

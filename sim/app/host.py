@@ -11,7 +11,7 @@ import sys
 import threading
 import warnings
 from bdb import BdbQuit
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from contextvars import Context, copy_context
 from functools import partial
@@ -19,10 +19,11 @@ from itertools import count
 from pathlib import Path
 from traceback import extract_tb, walk_stack, walk_tb
 from types import FrameType, TracebackType
-from typing import Any, Final, NamedTuple, NoReturn, final
+from typing import Any, Final, NamedTuple, NoReturn, Protocol, final
 from unittest.mock import patch
 from weakref import WeakKeyDictionary
 
+from refjs.core.broker.broker import Broker
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.diagnosis.phrases import printable
 from refjs.observation.output import clean_line
@@ -39,10 +40,12 @@ from sim.app.services import PROCESS, Process, Start
 from sim.app.sockets import PORT, SimulatedTransport
 from sim.app.tasks import Tasks
 from sim.app.threads import interrupt_endless_loops
-from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.clients.session import Caller
+from sim.faults.targets import Host
 from sim.histories.records import AppRan
 from sim.plans.actions import ADMINISTRATOR, CrashService
 from sim.plans.plan import Plan
+from sim.world.scheduler import Line
 from sim.world.server import ProcessState
 from sim.world.world import NEVER, World
 
@@ -57,6 +60,23 @@ _UNAWAITED_NS: Final[Nanos] = 60 * SECOND
 _CANCELLATIONS: Final = 50
 _RUNS_PER_FULL_COLLECTION: Final = 10
 _BLOCKED: Final = f"had a thread that blocked outside the simulation for {BLOCKED_SECONDS} s; use --exec"
+
+
+class Servers(Protocol):
+    """The deployment that an application uses."""
+
+    @property
+    def hosts(self) -> Sequence[Host]:
+        """The servers."""
+
+    def connect(self, caller: Caller, endpoint: str, address: str, /) -> Line:
+        """Open a connection for ``caller`` from the network endpoint ``endpoint``."""
+
+    def target_stream(self, stream: str) -> None:
+        """Make "the leader" in later faults refer to the leader of ``stream``."""
+
+    def list_running_brokers(self) -> list[Broker]:
+        """Return the broker of each server that is not down."""
 
 
 class _Ending(NamedTuple):
@@ -74,7 +94,7 @@ def server_urls(servers: tuple[str, ...]) -> list[str]:
 class AppHost:
     """One run of an application. ``load`` returns its ``main``, and ``file`` is the file that defines it."""
 
-    def __init__(self, load: Callable[[], Main], file: str, world: World, cluster: JetStreamCluster) -> None:
+    def __init__(self, load: Callable[[], Main], file: str, world: World, cluster: Servers) -> None:
         self.scheduler = Scheduler(world)
         self.tasks = Tasks()
         self.conduct: list[Conduct] = []

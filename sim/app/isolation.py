@@ -82,10 +82,19 @@ def isolate_application(host: Host, stack: ExitStack) -> None:
     for name, value in {"_CRLock": None, "_allocate_lock": VirtualLock}.items():
         stack.enter_context(patch.object(threading, name, value))
     stack.enter_context(patch.object(asyncio.events, "_event_loop_policy", None))
-    stack.callback(asyncio._set_running_loop, asyncio._get_running_loop())  # noqa: SLF001 - the hooks for other loops
-    asyncio._set_running_loop(None)  # noqa: SLF001 - a notebook has its own running loop
+    _suspend_running_loop(stack)
     stack.callback(random.setstate, random.getstate())
     random.seed(scheduler.world.seed)
+
+
+def _suspend_running_loop(stack: ExitStack) -> None:
+    """Hide the caller's event loop and task until ``stack`` closes. A notebook runs each cell in a task."""
+    loop = asyncio._get_running_loop()  # noqa: SLF001 - the hooks for other loops
+    if loop is not None and (task := asyncio.current_task()) is not None:
+        asyncio._leave_task(loop, task)  # noqa: SLF001 - a thread has only one current task
+        stack.callback(asyncio._enter_task, loop, task)  # noqa: SLF001
+    stack.callback(asyncio._set_running_loop, loop)  # noqa: SLF001
+    asyncio._set_running_loop(None)  # noqa: SLF001
 
 
 class _Switch:

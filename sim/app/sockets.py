@@ -12,7 +12,6 @@ from refjs.observation.traffic import Traffic
 from sim.app.scheduler import Scheduler
 from sim.app.services import PROCESS
 from sim.world.scheduler import Line
-from sim.world.tcp import TcpConnection
 
 PORT = 4222
 
@@ -27,7 +26,7 @@ class SimulatedTransport(asyncio.Transport):
         self.process = PROCESS.get()
         self._loop = asyncio.get_running_loop()
         self.opened: asyncio.Future[None] = self._loop.create_future()
-        self.line: TcpConnection
+        self.line: Line
         self._scheduler = scheduler
         self._protocol = protocol
         self._traffic = traffic

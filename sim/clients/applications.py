@@ -28,6 +28,8 @@ ACK_PREFIX: Final = b"$JS.ACK."
 _ACK_TOKENS_OLD: Final = 9
 _TRANSIENT: Final = frozenset({409, 503})
 """The status codes of transient errors, such as no leader, no quorum, or a duplicate that is still in flight."""
+_NOT_STORED: Final = 10077
+"""The error of a full stream. A publisher with a fixed rate drops the message, and sends the next one on time."""
 
 
 @final
@@ -119,7 +121,7 @@ class Publisher:
         error = response.error
         if error is None:
             self._complete_and_schedule_publish(Outcome.OK, seq=response.seq, duplicate=response.duplicate)
-        elif error.code in _TRANSIENT:
+        elif error.code in _TRANSIENT and not (self._action.until_ms and error.err_code == _NOT_STORED):
             self._retry_publish_or_give_up(error.description)
         else:
             self._complete_and_schedule_publish(

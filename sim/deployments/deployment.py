@@ -140,6 +140,8 @@ class Served(ABC):
         self._world = world
         self._network = network
         self._monitor = Monitor(history)
+        self.is_monitored = True
+        """Whether the servers are asked for their monitoring pages, which only one checker needs."""
         self.locations = Locations(setup, actions)
         self.leaves: dict[str, Served] = {}
         """The leaf nodes of which this deployment is the hub."""
@@ -181,6 +183,7 @@ class Served(ABC):
         hubs = [port.leaves or port.add_leaf_port(self._world, self._network) for port in ports]
         name = leaf.hosts[0].name
         leaf._client_port(name).add_leaf_port(self._world, self._network).hubs = hubs
+        leaf.is_monitored = self.is_monitored
         self.leaves[name], self._backends[name] = leaf, [name]
 
     def finish(self) -> None:
@@ -190,6 +193,18 @@ class Served(ABC):
     def undone(self) -> list[str]:
         """Describe the create and update requests that never succeeded."""
         return self._workload.describe_unfinished_setup()
+
+    def list_running_brokers(self) -> list[Broker]:
+        """Return the broker of each server that is not down."""
+        return list(self._running_brokers().values())
+
+    def target_stream(self, stream: str) -> None:
+        """Make "the leader" in later faults refer to the leader of ``stream``."""
+        self._workload.stream = stream
+
+    def admit_program(self, client: str) -> None:
+        """Accept the plan's ``Program`` action of ``client``, because the scenario has its code."""
+        self._workload.programs.add(client)
 
     def dial(self, caller: Caller, server: str) -> TcpConnection:
         """Open a connection from a client to one of the servers at the given address."""
@@ -275,7 +290,7 @@ class Served(ABC):
         brokers = self._running_brokers()
         counters = final_state.record_replica_counters(self.history, brokers)
         for host in self.hosts:
-            if host.life is ProcessState.RUNNING:
+            if self.is_monitored and host.life is ProcessState.RUNNING:
                 own = [each for each in counters if each.server == host.name]
                 self._monitor.ask_server(host.name, brokers[host.name], host.clock.reading_at(self._world.now), own)
         self._world.after(_COUNT_EVERY_NS, self._record_stream_counters)

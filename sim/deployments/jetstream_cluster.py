@@ -150,14 +150,6 @@ class JetStreamCluster(Served):
         """Switch guarantees of a server off, before it starts."""
         self._machines[server].chosen_weakening = weakening
 
-    def list_running_brokers(self) -> list[Broker]:
-        """Return the broker of each server that is not down."""
-        return list(self._running_brokers().values())
-
-    def target_stream(self, stream: str) -> None:
-        """Make "the leader" in later faults refer to the leader of ``stream``."""
-        self._workload.stream = stream
-
     def step_down(self) -> None:
         """Send an API request that asks the stream's leader to step down."""
         self._workload.request_leader_step_down()

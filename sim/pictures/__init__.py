@@ -1,6 +1,7 @@
 """Presentations of a run: ``timeline`` draws it, ``story`` describes it in text, and ``figures`` has notebook plots.
 
-``sequence`` draws a few messages as a sequence diagram, and ``inline`` shows the HTML report in a notebook.
+``sequence`` draws a few messages as a sequence diagram, ``sweeps`` compares the runs of a sweep, and ``inline`` shows
+the HTML report in a notebook.
 """
 
 from typing import TYPE_CHECKING
@@ -9,6 +10,7 @@ if TYPE_CHECKING:
     from sim.pictures.figures import COLORS, holdings, legend, logs, panels, shares
     from sim.pictures.inline import inline_report
     from sim.pictures.sequence import Arrow, arrows, sequence_diagram
+    from sim.pictures.sweeps import compare
     from sim.pictures.timeline import draw
 else:
     from refjs.support.lazy_names import lazy_names
@@ -20,6 +22,7 @@ else:
             "sim.pictures.figures": ("COLORS", "holdings", "legend", "logs", "panels", "shares"),
             "sim.pictures.inline": ("inline_report",),
             "sim.pictures.sequence": ("Arrow", "arrows", "sequence_diagram"),
+            "sim.pictures.sweeps": ("compare",),
             "sim.pictures.timeline": ("draw",),
         },
     )
@@ -28,6 +31,7 @@ __all__ = [
     "COLORS",
     "Arrow",
     "arrows",
+    "compare",
     "draw",
     "holdings",
     "inline_report",

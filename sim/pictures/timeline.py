@@ -19,7 +19,7 @@ from typing import Final
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from matplotlib.ticker import FuncFormatter, NullFormatter
+from matplotlib.ticker import AutoLocator, FuncFormatter, NullFormatter
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
@@ -55,14 +55,14 @@ _LANE: Final = 0.62
 _TITLE_LENGTH: Final = 115
 
 
-def draw(history: History, judgement: CheckResult | None = None) -> Figure:
-    """Return the timeline figure for a run."""
+def draw(history: History, judgement: CheckResult | None = None, *, origin: Nanos = 0) -> Figure:
+    """Return the timeline figure for a run. The time axis starts at ``origin``, and counts from there."""
     evidence = collect(history)
     figure = Figure(figsize=(12, 7.2), layout="constrained", dpi=120)
     heights = [0.5 + 0.42 * max(1, len(evidence.servers)), 3.2, 1.8]
     servers, publishes, messages = figure.subplots(3, 1, sharex=True, height_ratios=heights)
     led = groups(evidence)
-    _draw_server_role_lanes(servers, lanes(evidence, next(iter(led), "")))
+    _draw_server_role_lanes(servers, lanes(evidence, next(iter(led), "")), origin)
     is_silent = not led and len(evidence.servers) > 1
     title = "servers (no leader was recorded)" if is_silent else "servers"
     servers.set_title(title, loc="left", fontsize=10, color=INK)
@@ -78,7 +78,10 @@ def draw(history: History, judgement: CheckResult | None = None) -> Figure:
         tidy(axes)
     is_simulated = any(began.plan for began in history.of(Began))
     messages.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
-    messages.set_xlim(0, max(1, evidence.ended_at) / SECOND)
+    if origin:
+        ticks = AutoLocator().tick_values(0, (evidence.ended_at - origin) / SECOND)
+        messages.set_xticks([origin / SECOND + tick for tick in ticks], [f"{tick:g}" for tick in ticks])
+    messages.set_xlim(origin / SECOND, max(1, evidence.ended_at) / SECOND)
     _draw_title(figure, history, judgement)
     return figure
 
@@ -90,11 +93,11 @@ def save(history: History, path: Path, result: CheckResult | None = None) -> Non
         draw(history, result).savefig(path)
 
 
-def _draw_server_role_lanes(axes: Axes, generated: list[Lane]) -> None:
-    span_seconds = max(1.0, max((lane.spans[-1].end for lane in generated if lane.spans), default=0) / SECOND)
+def _draw_server_role_lanes(axes: Axes, generated: list[Lane], origin: Nanos) -> None:
+    span_seconds = max(1.0, max((lane.spans[-1].end - origin for lane in generated if lane.spans), default=0) / SECOND)
     for row, lane in enumerate(reversed(generated)):
-        for span in lane.spans:
-            begin, width = span.begin / SECOND, (span.end - span.begin) / SECOND
+        for span in (each for each in lane.spans if each.end > origin):
+            begin, width = max(origin, span.begin) / SECOND, (span.end - max(origin, span.begin)) / SECOND
             face, hatch = _span_color_and_hatch(span)
             bar = (begin, width), (row - _LANE / 2, _LANE)
             axes.broken_barh([bar[0]], bar[1], facecolor=face, hatch=hatch, edgecolor="#ffffff", linewidth=0.8)

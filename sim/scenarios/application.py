@@ -100,12 +100,19 @@ def _deploy_cluster(
     without = list_disabled_guarantees(setup)
     profile = build_profile(NEWEST) if Guarantee.SYNCED_ACKS in without else SAFE
     cluster = JetStreamCluster(world, network, history, setup, (), profile=profile)
+    weaken_servers(world, cluster, without, used)
+    return cluster
+
+
+def weaken_servers(
+    world: World, cluster: JetStreamCluster, without: tuple[Guarantee, ...], used: set[Guarantee]
+) -> None:
+    """Switch guarantees off before the servers start. ``used`` collects those whose absence had an effect."""
     hosts = {each.name: each for each in cluster.hosts}
     for name in hosts:
         weakening = Weakening(without, used, world.stream(f"weakening {name}"))
         weakening.is_paused = lambda peer: peer in hosts and hosts[peer].life is ProcessState.PAUSED
         cluster.weaken(name, weakening)
-    return cluster
 
 
 def _choose_event_times(rng: Rng, events: tuple[AppEvent, ...]) -> list[int]:

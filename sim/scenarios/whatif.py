@@ -1,4 +1,4 @@
-"""The scenario that runs the plans of ``refjs sim whatif``."""
+"""The scenario that runs the plans of ``refjs sim whatif`` and of experiments."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ def _deploy_servers(
     world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
 ) -> Cluster:
     if setup.servers == 1:
-        return StandaloneServer(world, network, history, setup, actions)
+        server = StandaloneServer(world, network, history, setup, actions)
+        server.is_monitored = False
+        return server
     cluster = JetStreamCluster(world, network, history, setup, actions)
     cluster.restarts_like_nats_server = setup.release not in ("", REFJS)
+    cluster.is_monitored = False
     return cluster

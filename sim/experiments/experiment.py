@@ -1,0 +1,415 @@
+"""Defines ``Experiment``, which turns a description of servers, workloads and faults into a plan."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any, Final, Self, final, get_args
+
+import msgspec
+from msgspec.structs import replace
+
+from refjs.core.types.units import MILLISECOND, SECOND
+from refjs.support.durations import Duration, nanoseconds
+from refjs.support.release_names import NEWEST, REFJS
+from refjs.support.validation_errors import format_validation_error
+from sim.analysis.figures import measure
+from sim.experiments.handler_times import HandlerTimes, set_handler_times
+from sim.experiments.inputs import check_count, convert_rate, convert_to_ms
+from sim.experiments.layout import Layout
+from sim.experiments.result import FIGURES, Result
+from sim.experiments.runner import CONNECTING_MS, Coroutine, NotReadyError, Process, Programs, Runner
+from sim.faults import LEADER, Ambush, Fault, Kill, Partition, Pause, PowerFailure
+from sim.faults.targets import FaultBase
+from sim.limits import INT64_MAX, PATTERNS
+from sim.plans.actions import (
+    CONSUMER,
+    STREAM,
+    Action,
+    AddConsumer,
+    AddStream,
+    Crash,
+    Ids,
+    Program,
+    Publish,
+    Work,
+    client_names,
+)
+from sim.plans.plan import BadPlanError, Plan, check
+from sim.scenarios.scenario import DRAIN_NS
+from sim.workbench import convert_durations
+from sim.world.setup import Setup
+from sim.world.sites import SiteLink
+
+type Targets = str | Iterable[str]
+
+_ALL: Final = "all"
+_STARTUPS_MS: Final = (16_000, 60_000, 180_000)
+"""The times to allow for the startup. Split votes can delay the first election, and so the creation of a stream."""
+_DURATION_MS: Final = 60_000
+_AFTER_FAULTS_MS: Final = 20_000
+_SETTLE_MS: Final = 15_000
+_ACK_WAIT_NS: Final = 30 * SECOND
+_REPLICAS: Final = 3
+
+
+@final
+class Experiment:
+    """Servers, workloads and faults. Each method adds to the experiment, and returns it.
+
+    A duration is a string such as ``"30s"``, a ``timedelta``, or a number of seconds. Times count from the start of
+    the experiment, when the streams exist and have been fsynced. Bad input raises ``ValueError``.
+    """
+
+    def __init__(
+        self,
+        servers: int | None = None,
+        *,
+        release: str = NEWEST,
+        duration: Duration | None = None,
+        settle: Duration | None = None,
+        sync_interval: Duration = "2m",
+        **setup: Any,  # noqa: ANN401 - the fields of ``Setup``
+    ) -> None:
+        """Describe a standalone server or a cluster, by default of three servers or of those in its sites.
+
+        The publishers run for ``duration``, by default for a minute or until 20 s after the last fault. The workers
+        then get ``settle`` to finish, by default 15 s more than the longest ``ack_wait``. ``sync_interval`` can be
+        ``"always"``. ``setup`` holds any other fields of ``Setup``.
+        """
+        if servers is not None:
+            check_count("servers", servers)
+        interval = 0 if sync_interval == "always" else convert_to_ms("sync_interval", sync_interval)
+        text = f"{interval // 1000}s" if interval % 1000 == 0 else f"{interval}ms"
+        self._setup = Setup(release=release or NEWEST, sync_interval=text if interval else "always", **setup)
+        if self._setup.release == REFJS and "routes_end" not in setup:
+            self._setup = replace(self._setup, routes_end=True)
+        self._duration = None if duration is None else convert_to_ms("duration", duration)
+        self._settle = None if settle is None else convert_to_ms("settle", settle)
+        self._layout = Layout(servers)
+        self._streams: dict[str, AddStream] = {}
+        self._prepared: list[AddConsumer] = []
+        self._actions: list[Action] = []
+        self._faults: list[Fault] = []
+        self._processes: dict[str, Process] = {}
+        self._coroutines: dict[str, Coroutine] = {}
+        self._numbers = Counter[str]()
+
+    # -- the deployment -----------------------------------------------------------------------------------------
+
+    def site(self, name: str, servers: int = 1, *, region: str = "") -> Self:
+        """Add a site, such as a zone, with the next servers: ``n1``, ``n2`` and so on.
+
+        The sites of one region are a millisecond apart, and so are sites without a region or a link.
+        """
+        check_count("servers", servers, 0)
+        self._layout.add_site(name, servers, region)
+        return self
+
+    def link(self, one: str, other: str, latency: Duration, *, bytes_per_second: int = 0) -> Self:
+        """Connect two sites or regions. ``latency`` is one-way, and the bandwidth is unlimited by default."""
+        convert_to_ms("latency", latency)
+        latency_ms = nanoseconds(latency, unit=SECOND) / MILLISECOND
+        self._layout.links.append(SiteLink((one, other), latency_ms, bytes_per_second))
+        return self
+
+    def leaf_node(self, site: str, *, latency: Duration = "20ms", bytes_per_second: int = 0, hub: str = "") -> Self:
+        """Add a site with one leaf node, linked to the site or region ``hub``, by default the first site."""
+        first = self._layout.add_leaf_node(site)
+        return self.link(hub or first, site, latency, bytes_per_second=bytes_per_second)
+
+    def stream(
+        self,
+        name: str = STREAM,
+        *subjects: str,
+        replicas: int | None = None,
+        site: str = "",
+        mirror: str = "",
+        sources: Targets = (),
+        **config: object,
+    ) -> Self:
+        """Add a stream with up to three replicas. ``config`` has its other settings, under their JetStream API names.
+
+        The stream ``ORDERS`` stores ``orders.>`` by default. ``site`` names the leaf node that has the stream.
+        """
+        if name in self._streams:
+            raise ValueError(f"there is already a stream {name!r}; add each stream once, before its workloads")
+        leaf = self._layout.find_leaf_node(site) if site else ""
+        config = convert_durations(config, SECOND) | ({"subjects": list(subjects)} if subjects else {})
+        if site and not leaf:
+            config.setdefault("placement", {"tags": [f"site:{site}"]})
+        if replicas is not None:
+            check_count("replicas", replicas)
+        count = replicas or (1 if site else min(_REPLICAS, self._layout.servers))
+        self._streams[name] = AddStream(0, name, count, mirror, _list_names(sources), config, leaf)
+        return self
+
+    def consumer(self, name: str = CONSUMER, *, stream: str = "", at: Duration = 0, **config: object) -> Self:
+        """Add a durable consumer. ``config`` has its settings, under their JetStream API names."""
+        added = AddConsumer(convert_to_ms("at", at), self._find_stream(stream).stream, name)
+        if self._has_consumer(added.stream, name):
+            raise ValueError(f"there is already a consumer {name!r}; give its settings only once")
+        added = replace(added, config=convert_durations(config, SECOND))
+        (self._actions if added.at_ms else self._prepared).append(added)
+        return self
+
+    # -- workloads ----------------------------------------------------------------------------------------------
+
+    def publish(  # noqa: PLR0913 - independent options
+        self,
+        rate: float,
+        *,
+        stream: str = "",
+        subject: str = "",
+        publishers: int = 1,
+        site: str = "",
+        at: Duration = 0,
+        count: int | None = None,
+        size: int = 0,
+        ids: bool = True,
+    ) -> Self:
+        """Add publishers, named ``p1`` onwards, that together send ``rate`` messages per second.
+
+        A publisher has one message in flight. It retries the message with its ``Nats-Msg-Id`` for 30 s, and without
+        ``ids`` only if it was certainly not stored. It stops after ``count`` messages. ``size`` adds that many bytes.
+        """
+        target, every_ms, start = self._find_stream(stream), convert_rate(rate, publishers), convert_to_ms("at", at)
+        subject = subject or _choose_subject(target)
+        for number in range(publishers):
+            name = self._name_client("p", site)
+            action = Publish(start, name, INT64_MAX if count is None else count, every_ms, stream=target.stream)
+            action = replace(action, ids=Ids.OWN if ids else Ids.NONE, subject=subject, padding=size)
+            self._actions.append(replace(action, from_ms=start + number * every_ms // publishers, until_ms=INT64_MAX))
+        return self
+
+    def consume(  # noqa: PLR0913 - independent options
+        self,
+        consumer: str = CONSUMER,
+        *,
+        stream: str = "",
+        workers: int = 1,
+        handler: HandlerTimes = 0,
+        batch: int = 1,
+        in_progress: Duration = 0,
+        site: str = "",
+        at: Duration = 0,
+        **config: object,
+    ) -> Self:
+        """Add workers, named ``w1`` onwards, and their consumer with the settings ``config`` unless it exists.
+
+        A worker pulls ``batch`` messages, and handles and acks one at a time. ``handler`` is a duration, a
+        ``LogNormal``, a list of measured durations, or a function that draws a duration from a ``random.Random``. The
+        worker sends an in-progress ack for each of its messages every ``in_progress``.
+        """
+        check_count("workers", workers)
+        stream = self._find_stream(stream).stream
+        if config or not self._has_consumer(stream, consumer):
+            self.consumer(consumer, stream=stream, at=0, **config)
+        work = Work(convert_to_ms("at", at), "", batch, 0, convert_to_ms("in_progress", in_progress))
+        work = set_handler_times(replace(work, stream=stream, consumer=consumer), handler)
+        self._actions += [replace(work, client=self._name_client("w", site)) for _ in range(workers)]
+        return self
+
+    def process(self, function: Process, *, name: str = "", site: str = "", at: Duration = 0) -> Self:
+        """Add a SimPy process: a generator function that takes a ``Client``. ``name`` defaults to the function's."""
+        self._processes[self._add_program(function, name, site, at)] = function
+        return self
+
+    def coroutine(self, function: Coroutine, *, name: str = "", site: str = "", at: Duration = 0) -> Self:
+        """Add an ``async`` function that takes the servers' URLs, for ``nats.connect``. It is cancelled at the end."""
+        self._coroutines[self._add_program(function, name, site, at)] = function
+        return self
+
+    # -- faults -------------------------------------------------------------------------------------------------
+
+    def kill(self, target: Targets = LEADER, *, at: Duration, lasting: Duration) -> Self:
+        """Kill the processes of ``"leader"``, ``"all"``, or some servers, sites or regions. They restart afterwards."""
+        return self.add(*(Kill(*_convert_span(at, lasting), each) for each in _list_targets(target)))
+
+    def cut_power(self, target: Targets = LEADER, *, at: Duration, lasting: Duration) -> Self:
+        """Cut the power of the targets, which lose the writes that they have not fsynced."""
+        return self.add(PowerFailure(*_convert_span(at, lasting), _list_targets(target)))
+
+    def cut_off(self, target: Targets = LEADER, *, at: Duration, lasting: Duration, clients: bool = False) -> Self:
+        """Silently drop the traffic between the targets and the other servers, and with ``clients`` all their traffic.
+
+        A site keeps only its own clients.
+        """
+        return self.add(Partition(*_convert_span(at, lasting), _list_targets(target), clients=clients))
+
+    def pause(self, target: Targets = LEADER, *, at: Duration, lasting: Duration) -> Self:
+        """Suspend the processes of the targets."""
+        return self.add(*(Pause(*_convert_span(at, lasting), each) for each in _list_targets(target)))
+
+    def crash(self, client: str, *, at: Duration, lasting: Duration) -> Self:
+        """Crash a publisher, a worker or a coroutine, which starts again afterwards."""
+        start, length = _convert_span(at, lasting)
+        return self.add(Crash(start, client, length))
+
+    def add(self, *steps: Fault | Action) -> Self:
+        """Add any faults of ``sim.faults`` and actions of ``sim.actions``. ``at_ms`` counts from the start."""
+        for step in steps:
+            if isinstance(step, FaultBase):
+                self._faults.append(step)
+            elif isinstance(step, get_args(Action)):
+                self._actions.append(step)
+            else:
+                raise TypeError(f"{step!r:.60} is neither a fault of sim.faults nor an action of sim.actions")
+        return self
+
+    # -- running ------------------------------------------------------------------------------------------------
+
+    def plan(self, seed: int = 1) -> Plan:
+        """Return the plan, for example for ``run_real``. Its times include the startup of the servers."""
+        return self._build_plan(seed, _STARTUPS_MS[0])[0]
+
+    def run(self, seed: int = 1, *, capture: bool = False) -> Result:
+        """Simulate the experiment. ``capture`` also records the network messages. A program's exception is raised."""
+        problem = ""
+        for startup_ms in _STARTUPS_MS:
+            plan, origin_ms = self._build_plan(seed, startup_ms)
+            runner = Runner(plan, origin_ms * MILLISECOND, Programs(self._processes, self._coroutines))
+            try:
+                played = runner.play(capture=capture)
+            except NotReadyError as error:
+                problem = str(error)
+                continue
+            measured = measure(played.history)
+            return Result(
+                **{name: getattr(measured, name) for name in FIGURES},
+                release=self._setup.release,
+                known_bugs=_list_known_bugs(plan),
+                returned=runner.returned,
+                run=played,
+                origin_ns=origin_ms * MILLISECOND,
+            )
+        raise ValueError(f"the experiment cannot start, because {problem}")
+
+    def _build_plan(self, seed: int, startup_ms: int) -> tuple[Plan, int]:
+        """Return the plan, and the time at which the experiment starts in it."""
+        setup = self._layout.complete_setup(self._setup)
+        if setup.release == REFJS and setup.servers > 1 and not setup.leaf_nodes:  # Its Raft logs have no lazy fsync.
+            setup = replace(setup, sync_interval="")
+        origin = startup_ms
+        if setup.sync_interval_ns and any(isinstance(each, PowerFailure | Ambush) for each in self._faults):
+            interval = setup.sync_interval_ns // MILLISECOND
+            origin = -(-startup_ms // interval) * interval
+        duration, healed = self._find_duration()
+        faults = [replace(each, at_ms=origin + each.at_ms) for fault in self._faults for each in _expand(fault, setup)]
+        actions = [_move_action(each, origin, duration, seed) for each in self._actions]
+        end_ms = origin + max(duration, healed) + max(2, self._find_settle_time())
+        # A run stops its publishers shortly before its end, but never before ``heal_ms``.
+        is_cut_short = end_ms - DRAIN_NS // MILLISECOND < origin + duration
+        heal_ms = origin + max(healed, duration if is_cut_short else 0) + 1
+        plan = Plan(heal_ms, end_ms, tuple(faults), (*self._streams.values(), *self._prepared, *actions), setup)
+        try:
+            plan = msgspec.convert(msgspec.to_builtins(replace(plan, scenario="whatif", seed=seed)), Plan)
+            check(plan)
+        except msgspec.ValidationError as error:
+            problem = format_validation_error(error, patterns=PATTERNS)
+            raise ValueError(f"the experiment's plan is invalid: {problem}") from None
+        except BadPlanError as error:
+            raise ValueError(str(error)) from None
+        return plan, origin
+
+    def _find_duration(self) -> tuple[int, int]:
+        """Return how long the publishers run, and the end of the last fault."""
+        crashes = [each for each in self._actions if isinstance(each, Crash)]
+        for client in (each.client for each in crashes if each.client in self._processes):
+            raise ValueError(f"the process {client} cannot be crashed; let it skip its work, or use a coroutine")
+        steps: list[Fault | Crash] = [*self._faults, *crashes]
+        healed = max((each.at_ms + each.lasting_ms for each in steps), default=0)
+        if self._duration is None:
+            last = max((each.at_ms for each in self._actions), default=0)
+            return max(healed + _AFTER_FAULTS_MS if steps else _DURATION_MS, last + _AFTER_FAULTS_MS), healed
+        for step in (each for each in (*self._faults, *self._actions) if each.at_ms > self._duration):
+            raise ValueError(f"something starts at {step.at_ms / 1000:g} s, after the end; raise the duration")
+        return self._duration, healed
+
+    def _find_settle_time(self) -> int:
+        if self._settle is not None:
+            return self._settle
+        waits = [0]
+        for added in (each for each in (*self._prepared, *self._actions) if isinstance(each, AddConsumer)):
+            given = added.config.get("backoff") or [added.config.get("ack_wait", _ACK_WAIT_NS)]
+            waits += [each for each in given if isinstance(each, int)] if isinstance(given, list | tuple) else []
+        return _SETTLE_MS + max(waits) // MILLISECOND
+
+    # -- names --------------------------------------------------------------------------------------------------
+
+    def _find_stream(self, name: str) -> AddStream:
+        """Return a stream, by default the first one. An experiment without streams gets the stream ``ORDERS``."""
+        if not self._streams and not name:
+            self.stream()
+        if name and name not in self._streams:
+            raise ValueError(f"there is no stream {name!r}; add it first with stream({name!r})")
+        return self._streams[name] if name else next(iter(self._streams.values()))
+
+    def _has_consumer(self, stream: str, name: str) -> bool:
+        added = (each for each in (*self._prepared, *self._actions) if isinstance(each, AddConsumer))
+        return any((each.stream, each.consumer) == (stream, name) for each in added)
+
+    def _name_client(self, prefix: str, site: str) -> str:
+        self._numbers[prefix] += 1
+        name = f"{prefix}{self._numbers[prefix]}"
+        self._layout.place_client(name, site)
+        return name
+
+    def _add_program(self, function: object, name: str, site: str, at: Duration) -> str:
+        if not callable(function):
+            raise TypeError(f"give the function itself, without calling it, not {function!r:.60}")
+        name = name or getattr(getattr(function, "func", function), "__name__", "program").strip("<>")
+        if name in client_names(tuple(self._actions)):
+            raise ValueError(f"there is already a client {name!r}; give this one its own `name`")
+        self._layout.place_client(name, site)
+        self._actions.append(Program(convert_to_ms("at", at), name))
+        return name
+
+
+def _list_names(names: Targets) -> tuple[str, ...]:
+    return (names,) if isinstance(names, str) else tuple(names)
+
+
+def _list_targets(target: Targets) -> tuple[str, ...]:
+    if not (names := _list_names(target)):
+        raise ValueError("a fault needs at least one target")
+    return names
+
+
+def _convert_span(at: Duration, lasting: Duration) -> tuple[int, int]:
+    return convert_to_ms("at", at), convert_to_ms("lasting", lasting)
+
+
+def _choose_subject(stream: AddStream) -> str:
+    """Return a subject that the stream stores."""
+    if stream.mirror or (stream.sources and "subjects" not in stream.config):
+        raise ValueError(f"{stream.stream} only copies messages; publish to its origin with stream=NAME")
+    subjects = stream.config.get("subjects")
+    first = str(subjects[0]) if isinstance(subjects, list) and subjects else f"{stream.stream.lower()}.>"
+    return ".".join("new" if token in {"*", ">"} else token for token in first.split("."))
+
+
+def _expand(fault: Fault, setup: Setup) -> list[Fault]:
+    """Replace the target ``all`` with the servers and the leaf nodes."""
+    servers = setup.server_names + setup.leaf_node_names
+    if _ALL not in fault.servers():
+        return [fault]
+    if isinstance(fault, Kill | Pause):
+        return [replace(fault, target=name) for name in servers]
+    return [replace(fault, targets=servers) if isinstance(fault, PowerFailure) else fault]
+
+
+def _move_action(action: Action, origin: int, duration: int, seed: int) -> Action:
+    """Return an action with the times of the plan. A built-in client connects before it is due."""
+    at = origin + action.at_ms
+    if isinstance(action, Publish) and action.until_ms:
+        until = origin + min(duration, action.until_ms)
+        return replace(action, at_ms=at - CONNECTING_MS, from_ms=origin + action.from_ms, until_ms=until)
+    if isinstance(action, Work):
+        is_drawn = action.work_p99_ms or action.work_samples_ms
+        return replace(action, at_ms=at if action.at_ms else at - CONNECTING_MS, work_seed=seed if is_drawn else 0)
+    return replace(action, at_ms=at)
+
+
+def _list_known_bugs(_plan: Plan) -> tuple[str, ...]:
+    return ()

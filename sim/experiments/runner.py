@@ -1,0 +1,199 @@
+"""Plays an experiment's plan in the scenario of ``refjs sim whatif``, together with the user's own programs."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final, cast, final
+
+import msgspec
+from simpy.events import ProcessGenerator
+
+from refjs.core.broker.broker import Broker
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from sim.app.host import AppHost, server_urls
+from sim.app.services import service
+from sim.clients.session import Caller
+from sim.deployments.deployment import Served
+from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.experiments.client import Client
+from sim.experiments.wiretap import StreamDirectory, Wiretap
+from sim.faults.targets import Host
+from sim.histories.history import History
+from sim.histories.records import AppRan, Failed
+from sim.histories.unknown import UNKNOWN
+from sim.plans.actions import Action, AddStream, Crash, CrashService, Program
+from sim.plans.plan import BadPlanError, Plan
+from sim.scenarios.application import list_disabled_guarantees, weaken_servers
+from sim.scenarios.scenario import Cluster, Run, run
+from sim.scenarios.whatif import whatif
+from sim.world.network import Network
+from sim.world.setup import Setup
+from sim.world.world import World
+
+CONNECTING_MS: Final = 1_000
+"""How long before its first request a client connects."""
+_CLEANUP_NS: Final[Nanos] = SECOND
+"""How long before the end of the run the coroutines are cancelled."""
+_PROGRAM: Final = ContextVar[str]("program")
+
+type Process = Callable[[Client], Generator[Any, Any, object]]
+type Coroutine = Callable[[list[str]], Awaitable[object]]
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Programs:
+    """The code of a plan's ``Program`` actions, by client."""
+
+    processes: Mapping[str, Process]
+    coroutines: Mapping[str, Coroutine]
+
+
+class NotReadyError(BadPlanError):
+    """The streams and consumers did not exist at the start of the experiment."""
+
+
+class _ProgramError(BadPlanError):
+    """Ends a run in which a program has raised an exception. ``run`` lets only this kind of error through."""
+
+
+@final
+class Runner:
+    """One run of a plan whose experiment starts at ``origin``."""
+
+    def __init__(self, plan: Plan, origin: Nanos, programs: Programs) -> None:
+        self._plan = plan
+        self._origin = origin
+        self._programs = programs
+        self._starts = {each.client: each.at_ms for each in plan.clients or () if isinstance(each, Program)}
+        self.returned: dict[str, object] = dict.fromkeys(self._starts, UNKNOWN)
+        """The return value of each program, which is ``UNKNOWN`` until it returns."""
+        self._error: Exception | None = None
+        self._cluster: Served
+        self._streams: StreamDirectory
+
+    def play(self, *, capture: bool) -> Run:
+        """Run the plan. Raise the exception of a program, or ``ValueError`` if the plan cannot be played."""
+        usual = whatif()
+        scenario = replace(
+            usual,
+            deploy=self._deploy,
+            processes=tuple(partial(self._run_process, name) for name in self._programs.processes),
+            guest=self._start_experiment,
+            # The checkers tell messages apart by their payloads, which a user's program may repeat.
+            properties=() if self._starts else usual.properties,
+        )
+        try:
+            played = run(scenario, self._plan.seed or 0, self._plan, capture=capture)
+        except _ProgramError:
+            assert self._error is not None
+            raise self._error from self._error.__cause__
+        except NotReadyError:
+            raise
+        except BadPlanError as error:
+            raise ValueError(str(error)) from None
+        for failure in played.history.of(Failed):
+            raise ValueError(f"the experiment could not be completed: {failure.findings[0]}")
+        for ran in (each for each in played.history.of(AppRan) if each.outcome != "returned"):
+            raise (AssertionError if ran.outcome == "assertion" else RuntimeError)(ran.detail)
+        return played
+
+    def _deploy(
+        self, world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
+    ) -> Cluster:
+        cluster = whatif().deploy(world, network, history, setup, actions)
+        self._cluster, self._streams = cast("Served", cluster), StreamDirectory(history)
+        for name in self._starts:
+            self._cluster.admit_program(name)
+        # Unlike a built-in client, a program can notice a stale read.
+        if (self._starts or setup.without) and isinstance(cluster, JetStreamCluster):
+            weaken_servers(world, cluster, list_disabled_guarantees(setup), set())
+        return cluster
+
+    @contextmanager
+    def _start_experiment(self, world: World, history: History, cluster: Cluster, plan: Plan) -> Iterator[None]:
+        world.run_until(self._origin - CONNECTING_MS * MILLISECOND)
+        if undone := cluster.undone():
+            raise NotReadyError(undone[0])
+        if self._programs.coroutines:
+            self._host_coroutines(world, history, plan)
+        yield
+
+    def _run_process(self, name: str, world: World, _cluster: Cluster) -> ProcessGenerator:
+        yield world.timeout((self._starts[name] - CONNECTING_MS) * MILLISECOND)
+        client = Client(world, self._cluster, self._streams, name, self._origin)
+        yield world.timeout(CONNECTING_MS * MILLISECOND)
+        try:
+            steps = self._programs.processes[name](client)
+            _check_kind(name, "a generator; use `yield`", is_right=inspect.isgenerator(steps))
+            self.returned[name] = yield from steps
+        except Exception as error:
+            self._error = error
+            raise _ProgramError(name) from error
+
+    # -- coroutines ---------------------------------------------------------------------------------------------
+
+    def _host_coroutines(self, world: World, history: History, plan: Plan) -> None:
+        crashes = tuple(
+            CrashService(each.at_ms, each.client, each.lasting_ms)
+            for each in plan.clients or ()
+            if isinstance(each, Crash) and each.client in self._programs.coroutines
+        )
+        host = AppHost(lambda: partial(self._run_coroutines, world), "experiment", world, self)
+        ran = host.run_application(msgspec.structs.replace(plan, clients=crashes))
+        history.add(ran)
+        if self._error is not None:
+            raise _ProgramError(ran.detail)
+
+    async def _run_coroutines(self, world: World, _servers: list[str]) -> None:
+        running = [service(name, partial(self._run_coroutine, world, name)) for name in self._programs.coroutines]
+        left = self._plan.end_ms * MILLISECOND - _CLEANUP_NS - world.now
+        _, unfinished = await asyncio.wait(running, timeout=left / SECOND)
+        for each in unfinished:
+            each.cancel()
+        if unfinished:  # A coroutine may catch the cancellation, and return its result then.
+            await asyncio.sleep(_CLEANUP_NS / SECOND / 2)
+
+    async def _run_coroutine(self, world: World, name: str) -> None:
+        _PROGRAM.set(name)
+        await asyncio.sleep(max(0, self._starts[name] * MILLISECOND - world.now) / SECOND)
+        try:
+            started = self._programs.coroutines[name](server_urls(self._cluster.locations.list_servers(name, 0)))
+            _check_kind(name, "a coroutine; use `async def`", is_right=inspect.isawaitable(started))
+            self.returned[name] = await started
+        except Exception as error:
+            self._error = self._error or error
+            raise
+
+    # -- the deployment as the coroutines see it (``sim.app.host.Servers``) ---------------------------------------
+
+    @property
+    def hosts(self) -> Sequence[Host]:
+        """The servers of the hub."""
+        return self._cluster.hosts
+
+    def connect(self, caller: Caller, _endpoint: str, address: str) -> Wiretap:
+        """Open a recorded connection from the calling coroutine's site. At a leaf node, any address leads there."""
+        name = _PROGRAM.get()
+        near = self._cluster.locations.list_servers(name, 0)
+        return Wiretap(self._cluster, self._streams, caller, name, address if address in near else near[0])
+
+    def target_stream(self, stream: str) -> None:
+        """Make "the leader" refer to a stream that a coroutine uses, unless the experiment has its own."""
+        if not any(isinstance(each, AddStream) for each in self._plan.clients or ()):
+            self._cluster.target_stream(stream)
+
+    def list_running_brokers(self) -> list[Broker]:
+        """Return the broker of each server of the hub that is not down."""
+        return self._cluster.list_running_brokers()
+
+
+def _check_kind(name: str, kind: str, *, is_right: bool) -> None:
+    if not is_right:
+        raise TypeError(f"the function of {name} must return {kind}")
