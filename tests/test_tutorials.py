@@ -17,6 +17,7 @@ from tests.support.manual import find_commands, is_accepted, sections
 from tools.tidy import ROOT
 
 SIMULATOR: Final = "study-failures/README.md"
+EXPERIMENTS: Final = "study-failures/experiments.md"
 PLANS: Final = "study-failures/plans.md"
 
 
@@ -72,6 +73,14 @@ def test_the_python_example_runs(tmp_path: Path) -> None:
     plain, with_process = blocks(PLANS, "python", "Write your own scenario")[-2:]
     assert run(["-c", plain], tmp_path).startswith("ok ")
     assert re.fullmatch(r"[1-9]\d* seconds without a leader\n", run(["-c", with_process], tmp_path))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", range(len(blocks(EXPERIMENTS, "python"))))
+def test_experiment_prints_the_output_that_the_page_shows(number: int, tmp_path: Path) -> None:
+    """Each program on the page about experiments runs as a script."""
+    (tmp_path / "experiment.py").write_text(blocks(EXPERIMENTS, "python")[number], encoding="utf-8")
+    assert run(["experiment.py"], tmp_path) == blocks(EXPERIMENTS, "text")[number]
 
 
 @pytest.mark.long
