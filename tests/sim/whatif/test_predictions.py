@@ -31,7 +31,7 @@ def test_stall_lasts_until_the_next_acknowledgement() -> None:
         history.add(Completed(ended * SECOND, "p1", number, Outcome(outcome), number))
     for consumer in ("a", "a", "a", "b", "b"):
         history.add(Delivered(92 * SECOND, "c", consumer, 1, 1, "m1"))
-    assert measure_failure_impact(history) == Impact(0, 0.0, 40.0, 2, 0)
+    assert measure_failure_impact(history) == Impact(None, 0.0, 40.0, 2, None)
 
     history.add(Invoked(92 * SECOND, "p1", 4, "ORDERS", "m4"))
     history.add(Ended(99 * SECOND, 0, 0))
