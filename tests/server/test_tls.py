@@ -6,7 +6,7 @@ import json
 import socket
 import ssl
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -382,20 +382,21 @@ def test_invalid_files_and_unsupported_tls_settings_are_rejected(site: Site, tmp
         with pytest.raises(TlsConfigError) as raised:
             TlsSettings(config)
         assert str(raised.value) == text
-    with pytest.raises(TlsConfigError, match=r"curve_preferences \[X25519 CurveP256\] is not supported by refjs"):
-        TlsSettings(replace(site.config, curve_preferences=("X25519", "CurveP256")))
+    with pytest.raises(TlsConfigError, match=r"curve_preferences \[X25519 CurveP1\] is not supported by OpenSSL"):
+        TlsSettings(replace(site.config, curve_preferences=("X25519", "CurveP1")))
     assert client_context(replace(site.config, insecure=True)).verify_mode is ssl.CERT_NONE
 
 
-def test_x25519_alone_is_accepted_only_if_python_can_select_it(site: Site) -> None:
-    """Early releases of Python 3.11 raise an ``SSLError`` for that curve, which must not reach the user."""
-    config = replace(site.config, curve_preferences=("X25519",))
-    try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ecdh_curve("X25519")
-    except ssl.SSLError:
-        with pytest.raises(
-            TlsConfigError, match=r"\[X25519\] is not supported .* one of CurveP256, CurveP384, \w+, or"
+@pytest.mark.parametrize(("offered", "chosen"), [("X25519:P-384", "secp384r1"), ("P-521", "secp521r1"), ("P-256", "")])
+def test_handshake_uses_one_of_several_listed_curves(site: Site, offered: str, chosen: str) -> None:
+    """A client that offers none of them is refused."""
+    context = ssl.create_default_context(cafile=site.authority.ca_file)
+    context.set_groups(offered)
+    config = replace(site.config, curve_preferences=("CurveP384", "CurveP521"))
+    with Serving(options(config)) as serving, serving.dial() as plain:
+        info(plain)
+        with (
+            nullcontext() if chosen else pytest.raises(ssl.SSLError),
+            context.wrap_socket(plain, server_hostname="localhost") as connection,
         ):
-            TlsSettings(config)
-    else:
-        TlsSettings(config)
+            assert connection.group() == chosen

@@ -40,9 +40,6 @@ _REFUSED: Final = (
     ("ocsp: true", "ocsp"),
     ("ocsp { mode: always }", "ocsp"),
     ('leafnodes { remotes: [{url: "ws://h", proxy { url: x }}] }', "a leafnode remote behind a proxy"),
-    ("tls { curve_preferences: [CurveP384, CurveP521] }", "curve_preferences"),
-    ("tls { curve_preferences: [X25519MLKEM768] }", "curve_preferences"),
-    ("tls { curve_preferences: [X25519, CurveP256, CurveP384, CurveP521] }", "curve_preferences"),
     (
         "tls { allow_insecure_cipher_suites: on, cipher_suites: [TLS_RSA_WITH_RC4_128_SHA, TLS_AES_128_GCM_SHA256] }",
         "cipher_suites with RC4 or 3DES",
@@ -75,6 +72,7 @@ _SUPPORTED: Final = (
     "ocsp { mode: never }",
     "gateway {}",
     "tls { curve_preferences: [CurveP384] }",
+    "tls { curve_preferences: [X25519, CurveP256, CurveP384, CurveP521] }",
     _MIGRATES,
     _SHARED + "jetstream {}",
     _CLUSTER + _SHARED + "jetstream { extension_hint: no_extend }",

@@ -55,7 +55,6 @@ _IANA_NAMES: Final = {openssl: iana for iana, openssl in _CIPHERS.items()}
 _TLS13_CIPHERS: Final = frozenset(
     ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"),
 )
-_CURVES: Final = {"CurveP256": "prime256v1", "CurveP384": "secp384r1", "CurveP521": "secp521r1", "X25519": "X25519"}
 
 
 # -- contexts --------------------------------------------------------------------------------------------------------
@@ -144,31 +143,23 @@ def knows_cipher(name: str) -> bool:
 
 
 def knows_curves(curves: Sequence[str]) -> bool:
-    """Return whether refjs can apply the configured list of elliptic curves.
-
-    Python can restrict OpenSSL to one curve, but not to a list. OpenSSL's default has more curves than any list.
-    """
-    return not curves or (len(set(curves)) == 1 and _can_select_curve(curves[0]))
-
-
-def _can_select_curve(name: str) -> bool:
-    """Return whether this Python can restrict TLS to the curve. Python 3.11.2, for example, cannot select X25519."""
+    """Return whether this OpenSSL has all the curves. ``X25519MLKEM768`` needs OpenSSL 3.5."""
     try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ecdh_curve(_CURVES[name])
-    except KeyError, ssl.SSLError:
+        _set_curves(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), curves)
+    except TlsConfigError:
         return False
     return True
 
 
 def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
-    """Restrict the TLS key exchange to the configured elliptic curve, if there is one."""
-    if not knows_curves(curves):
-        shown, usable = " ".join(curves), ", ".join(filter(_can_select_curve, _CURVES))
-        raise TlsConfigError(
-            f"tls: curve_preferences [{shown}] is not supported by refjs: name one of {usable}, or remove the setting"
-        )
-    if curves:
-        context.set_ecdh_curve(_CURVES[curves[0]])
+    """Restrict the TLS key exchange to the configured curves, if there are any."""
+    if not curves:
+        return
+    try:
+        context.set_groups(":".join(dict.fromkeys(name.replace("CurveP", "P-") for name in curves)))
+    except ssl.SSLError:
+        problem = f"[{' '.join(curves)}] is not supported by {ssl.OPENSSL_VERSION}"
+        raise TlsConfigError(f"tls: curve_preferences {problem}: remove the unknown curve") from None
 
 
 # -- multiple certificates (SNI) -----------------------------------------------------------------------------------

@@ -41,7 +41,7 @@ _TREATMENTS: Final = {
     # These decide who gets in.
     "mqtt": _Treatment(way_out="serve MQTT from a nats-server that is connected as a leaf node"),
     "ocsp": _Treatment(way_out="set its mode to never"),
-    "curve_preferences": _Treatment(way_out="list only CurveP256, only CurveP384 or only CurveP521"),
+    "curve_preferences": _Treatment(way_out="remove X25519MLKEM768, or use a Python with OpenSSL 3.5"),
     "cipher_suites with RC4 or 3DES": _Treatment(way_out="remove those suites"),
     "allowed_algorithms: ML-DSA-44": _Treatment(way_out="remove that algorithm"),
     **dict.fromkeys(
