@@ -69,9 +69,8 @@ matrix-check: $(CURRENT)
 compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there; WHEEL=FILE takes the core from a wheel, FAST=1 runs only the fast tests
 	@$(BIN)/python -m benchmarks.compile_core --test $(if $(FAST),--fast) $(if $(WHEEL),--wheel "$(WHEEL)")
 
-determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed or the Python version
-	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tools.other_python)" \
-	  $(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
+determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed
+	@$(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
 
 jupyter: $(JUPYTER) ## | open the notebooks in JupyterLab; OPTIONS="--no-browser --port 9999" passes options to it
 	@$(BIN)/jupyter lab --ip 127.0.0.1 $(if $(filter 0,$(shell id -u)),--allow-root) $(OPTIONS) \

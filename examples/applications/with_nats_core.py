@@ -1,4 +1,4 @@
-"""The newer Python client in the simulator. It needs Python 3.13 and `pip install nats-core nats-jetstream nkeys`."""
+"""The newer Python client in the simulator. It needs `pip install nats-core nats-jetstream nkeys`."""
 
 import asyncio
 

@@ -39,7 +39,7 @@ jobs:
           cache-dependency-path: candidate/go.sum
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.12"
+          python-version: "3.15"
       - name: Install refjs
         run: pip install "./refjs[conform]"
       - name: Build both servers

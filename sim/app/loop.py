@@ -91,7 +91,7 @@ class _ReadyCallbacks(deque[Any]):
 
     def popleft(self) -> Any:
         handle = super().popleft()
-        process = handle._context.get(PROCESS)  # noqa: SLF001 - public only since Python 3.12
+        process = handle.get_context().get(PROCESS)
         if process is None or not process.is_dead:
             return handle
         self.frozen.append(handle)

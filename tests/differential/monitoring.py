@@ -47,7 +47,8 @@ def fetch(server: ServerProcess, path: str) -> Page:
         with urllib.request.urlopen(server.monitor_url + path, timeout=30) as answer:
             return Page(answer.status, answer.headers["Content-Type"], answer.read().decode())
     except urllib.error.HTTPError as error:
-        return Page(error.code, error.headers["Content-Type"], error.read().decode())
+        with error:
+            return Page(error.code, error.headers["Content-Type"], error.read().decode())
 
 
 class Client:

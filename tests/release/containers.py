@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +15,7 @@ from typing import Any, Final
 from refjs.testing.peer import ServerProcess, built_nats_server
 
 ROOT: Final = Path(__file__).parents[2]
-_PYTHON_PACKAGES: Final = "python3-venv,libpython3-dev,python-is-python3,ca-certificates"
+_PACKAGES: Final = "ca-certificates"
 _PATH: Final = "/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
 _START: Final = """
 set -e
@@ -46,14 +47,12 @@ class Image:
 
 
 def build_base_archive() -> Path:
-    """Return an archive of Debian 12 with Python 3.11, which stands in for ``python:3.11-slim-bookworm``."""
-    archive = built_nats_server().with_name("python-bookworm.tar")
+    """Return an archive of Debian 12. With this Python added, it stands in for ``python:3.15-slim``."""
+    archive = built_nats_server().with_name("bookworm.tar")
     if not archive.exists():
         archive.parent.mkdir(parents=True, exist_ok=True)
         partial = archive.with_suffix(f".{os.getpid()}.tar")
-        subprocess.run(
-            ["mmdebstrap", "--variant=apt", f"--include={_PYTHON_PACKAGES}", "bookworm", partial], check=True
-        )
+        subprocess.run(["mmdebstrap", "--variant=apt", f"--include={_PACKAGES}", "bookworm", partial], check=True)
         partial.rename(archive)
     return archive
 
@@ -69,7 +68,9 @@ def build_image(folder: Path, core: str) -> Image:
 
     base = run_buildah("from", "scratch")
     run_buildah("add", base, build_base_archive(), "/")
-    run_buildah("config", "--env", f"PATH={_PATH}", base)
+    python = Path(sys.executable).resolve().parents[1]
+    run_buildah("add", base, python, python)
+    run_buildah("config", "--env", f"PATH={python}/bin:{_PATH}", base)
     run_buildah("commit", "--rm", base, "localhost/python")
     run_buildah(
         *("build", "--isolation", "chroot", "--pull-never", "--tag", "localhost/refjs"),

@@ -11,13 +11,12 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from tests.released_server import MODULE, recent_go, run_go
+from tests.released_server import MODULE, run_go
 from tests.search.bug_yield import start_command
 
 FOLDER: Final = Path("build", "server-coverage").resolve()
@@ -47,14 +46,13 @@ def main() -> int:
     counters, profile = FOLDER / "counters", FOLDER / "profile.txt"
     shutil.rmtree(counters, ignore_errors=True)
     counters.mkdir(parents=True)
-    with tempfile.TemporaryDirectory() as tools:
-        go, package = recent_go(Path(tools)), MODULE.partition("@")[0]
-        (FOLDER / "go.mod").write_text("module coverage\n", encoding="utf-8")  # ``go install`` ignores -cover.
-        run_go(FOLDER, go, "get", MODULE)
-        run_go(FOLDER, go, "build", "-cover", f"-coverpkg={package},{package}/server", "-o", "nats-server", package)
-        hunt = ["conform", "hunt", "--start", start_command(FOLDER / "nats-server"), "--budget", args.budget, *flags]
-        subprocess.run([sys.executable, "-m", "refjs", *hunt], env=os.environ | {"GOCOVERDIR": counters}, check=False)
-        run_go(FOLDER, go, "tool", "covdata", "textfmt", f"-i={counters}", f"-o={profile}")
+    package = MODULE.partition("@")[0]
+    (FOLDER / "go.mod").write_text("module coverage\n", encoding="utf-8")  # ``go install`` ignores -cover.
+    run_go(FOLDER, "go", "get", MODULE)
+    run_go(FOLDER, "go", "build", "-cover", f"-coverpkg={package},{package}/server", "-o", "nats-server", package)
+    hunt = ["conform", "hunt", "--start", start_command(FOLDER / "nats-server"), "--budget", args.budget, *flags]
+    subprocess.run([sys.executable, "-m", "refjs", *hunt], env=os.environ | {"GOCOVERDIR": counters}, check=False)
+    run_go(FOLDER, "go", "tool", "covdata", "textfmt", f"-i={counters}", f"-o={profile}")
     shares = share_by_file(profile.read_text(encoding="utf-8").splitlines())
     print(*(f"{name:24}{100 * shares[name]:5.1f} %" for name in _FILES), f"{profile} has the details.", sep="\n")
     return 0

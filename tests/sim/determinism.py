@@ -1,6 +1,6 @@
 """``python -m tests.sim.determinism FIRST COUNT`` prints the event hash of many short runs, one line per seed.
 
-Two processes that print the same lines had the same runs, whatever their hash seeds and Python versions. The runs are
+Two processes that print the same lines had the same runs, whatever their hash seeds. The runs are
 chaos on Raft alone, five times as dense as in the scenario, so that a thousand seeds fit into a test.
 """
 

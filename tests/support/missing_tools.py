@@ -23,7 +23,6 @@ _HINTS: Final = {
     "setpriv": "util-linux",
     "libnats": "nats.c 3.13",
     "dependencies": "the dependencies that a build could not download",
-    "python": "a second Python version",
 }
 """What to install to get each program.  A program that is not listed is installed under its own name."""
 

@@ -184,8 +184,7 @@ def build_driver(language: str) -> list[str]:
     if language == "c":
         return _build_c_driver(home, source)
     if language == "nats-core":
-        require("python3.13")
-        run_build("python3.13", "-m", "venv", str(home), cwd=source)
+        run_build(sys.executable, "-m", "venv", str(home), cwd=source)
         run_build(str(home / "bin" / "pip"), "install", "--quiet", "-r", "requirements.txt", cwd=source)
         return [str(home / "bin" / "python"), str(source / "driver.py")]
     program(language)

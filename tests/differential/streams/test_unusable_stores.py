@@ -112,7 +112,8 @@ def test_unreadable_stream_does_not_affect_other_streams(
             assert b'"error"' in client.request("$JS.API.STREAM.INFO.A")
             with pytest.raises(urllib.error.HTTPError, match="503") as refused:
                 urllib.request.urlopen(f"{other.monitor_url}/healthz", timeout=30)
-            health = json.loads(refused.value.read())
+            with refused.value:
+                health = json.loads(refused.value.read())
             assert health == {"status": "unavailable", "error": "JetStream stream '$G > A' could not be recovered"}
     finally:
         home.chmod(0o700)
@@ -138,7 +139,8 @@ def test_cluster_serves_a_stream_that_one_replica_cannot_read(kind: type[Followi
             with urllib.request.urlopen(f"{server.monitor_url}/healthz", timeout=30) as page:
                 return str(json.load(page))
         except urllib.error.HTTPError as refused:
-            return str(json.loads(refused.read()))
+            with refused:
+                return str(json.loads(refused.read()))
 
     well = str({"status": "ok"})
     with ClusterProcesses(start, 3) as cluster:

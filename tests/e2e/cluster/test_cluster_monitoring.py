@@ -49,7 +49,8 @@ def page(cluster: ClusterProcesses, server: str, name: str) -> dict[str, object]
         with urllib.request.urlopen(f"{cluster.servers[server].monitor_url}/{name}", timeout=5) as answer:
             found = json.load(answer)
     except HTTPError as error:
-        found = json.load(error)
+        with error:
+            found = json.load(error)
     assert isinstance(found, dict)
     return found
 

@@ -31,7 +31,8 @@ def fetch_page(server: ServerProcess, path: str) -> tuple[int, Any]:
         with urllib.request.urlopen(f"{server.monitor_url}/{path}", timeout=5) as response:
             return response.status, json.load(response)
     except HTTPError as error:
-        return error.code, json.load(error)
+        with error:
+            return error.code, json.load(error)
 
 
 @pytest.mark.req("EVT-MON-007")

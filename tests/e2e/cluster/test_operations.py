@@ -68,7 +68,8 @@ async def test_leader_only_jsz_meta_stepdown_and_lame_duck_info_work(kind: type[
         follower = cluster.servers["n2" if leader == "n1" else "n1"]
         with pytest.raises(HTTPError) as refused:
             await asyncio.to_thread(urlopen, f"{follower.monitor_url}/jsz?leader-only=true")
-        assert (refused.value.code, refused.value.read()) == (400, b"filtered response: not leader")
+        with refused.value:
+            assert (refused.value.code, refused.value.read()) == (400, b"filtered response: not leader")
 
         operator = await nats.connect(first.url, user="s", password="s")
         assert (await request(operator, "$JS.D.API.META.LEADER.STEPDOWN"))["success"]

@@ -11,6 +11,7 @@ import json
 import re
 import shutil
 import time
+import urllib.error
 import urllib.request
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
@@ -82,6 +83,9 @@ def _is_healthy(server: ServerProcess) -> bool:
     try:
         with urllib.request.urlopen(f"{server.monitor_url}/healthz", timeout=5):
             return True
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
     except OSError:
         return False
 

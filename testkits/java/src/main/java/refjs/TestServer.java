@@ -23,7 +23,7 @@ import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
 /**
- * Gives each test its own JetStream test server, in any test framework. It needs only Java 11 and jnats.
+ * Gives each test its own JetStream test server, in any test framework. It needs only jnats.
  *
  * <pre>{@code
  * TestServer.run(server -> {
