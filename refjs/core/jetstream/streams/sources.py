@@ -56,7 +56,7 @@ IDENTITY: Final = b"Nats-Stream-Identity"
 _SILENCE_MAX: Final[Nanos] = 10 * SECOND
 _ANSWER_MAX: Final[Nanos] = 5 * SECOND
 _FIRST_ANSWER_MAX: Final[Nanos] = 1 * SECOND
-"""The timeout of the first request in a cluster. After a restart, the origin may not have a leader yet."""
+"""The timeout of the first requests in a cluster. After a restart, the origin may not have a leader yet."""
 _RETRY_FIRST: Final[Nanos] = 1 * SECOND
 _RETRY_MAX: Final[Nanos] = 60 * SECOND
 _SLOW_ANSWER_MAX: Final[Nanos] = 30 * SECOND
@@ -175,6 +175,8 @@ class SourceReader(Worker):
         self._flow: Subject = b""
         """The flow control subject to reply to after all proposed messages have been stored."""
         self._stalls = 0
+        self._early_requests = 2
+        """How many more requests are repeated at once if the origin does not answer them in time."""
 
     # -- lifecycle ----------------------------------------------------------------------------------------------
 
@@ -255,6 +257,9 @@ class SourceReader(Worker):
                 self._enter_phase_with_timeout(_Phase.RETRY, _RETRY_FIRST)
             case _Phase.RETRY:
                 self._ask()
+            case _Phase.ANSWER if self._may_origin_be_electing():
+                self._early_requests -= 1
+                self._ask()
             case _Phase.ANSWER:
                 self._retry_with_backoff(self._error)
             case _Phase.MESSAGES:
@@ -306,10 +311,13 @@ class SourceReader(Worker):
             if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
             self._send_api_request(request.subject(), inbox, block, request.encode_body())
-        is_first = self._heard is None and not self._failures and self.source.external is None
-        may_be_electing = is_first and not self._engine.cluster_view.is_standalone
         timeout = _SLOW_ANSWER_MAX if self._is_slow() and self.source.consumer is None else _ANSWER_MAX
-        self._enter_phase_with_timeout(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else timeout)
+        self._enter_phase_with_timeout(_Phase.ANSWER, _FIRST_ANSWER_MAX if self._may_origin_be_electing() else timeout)
+
+    def _may_origin_be_electing(self) -> bool:
+        """Return whether this leader has only just started. The origin often changes its leader at the same time."""
+        is_first = self._heard is None and not self._failures and self.source.external is None
+        return is_first and self._early_requests > 0 and not self._engine.cluster_view.is_standalone
 
     def _detects_reused_seqs(self) -> bool:
         return self._engine.profile.sources_report_origin and self._engine.cluster_view.rules >= RULES_11
