@@ -16,7 +16,7 @@ _FIXTURE = "sim_servers"
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker."""
     config.addinivalue_line(
-        "markers", "refjs_sim(seeds, first, profile, without): run an async test against a simulated cluster"
+        "markers", "refjs_sim(seeds, first, release, without): run an async test against a simulated cluster"
     )
 
 
@@ -32,10 +32,11 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     marker = pyfuncitem.get_closest_marker("refjs_sim")
     if marker is None:
         return None
-    function, options = pyfuncitem.obj, {"seeds": 20, "first": 0, "profile": None, "without": (), **marker.kwargs}
+    function, options = pyfuncitem.obj, {"seeds": 20, "first": 0, "release": None, "without": (), **marker.kwargs}
+    options["release"] = options.pop("profile", options["release"])  # The manual of 0.5.0 shows this name.
     if not inspect.iscoroutinefunction(function):
         pytest.fail("a test that is marked refjs_sim must be an async function", pytrace=False)
-    seeds, first, profile, without, *unknown = options.values()
+    seeds, first, release, without, *unknown = options.values()
     if marker.args or unknown or not isinstance(seeds, int) or not isinstance(first, int) or seeds < 1:
         pytest.fail("write the marker as refjs_sim(seeds=20, first=0), with at least one seed", pytrace=False)
     names = inspect.signature(function).parameters
@@ -47,16 +48,16 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         except pytest.fail.Exception as failure:
             raise AssertionError(failure.msg).with_traceback(failure.__traceback__) from None
 
-    if problem := _find_first_failure(pyfuncitem, main, range(first, first + seeds), profile, without):
+    if problem := _find_first_failure(pyfuncitem, main, range(first, first + seeds), release, without):
         pytest.fail(problem, pytrace=False)
     return True
 
 
-def _find_first_failure(item: pytest.Function, main: Any, seeds: range, profile: str | None, without: Any) -> str:  # noqa: ANN401
+def _find_first_failure(item: pytest.Function, main: Any, seeds: range, release: object, without: Any) -> str:  # noqa: ANN401
     """Return the description of the first failure, or an empty string."""
     try:
         from refjs.support.bad_input import BadInputError  # noqa: PLC0415
-        from refjs.testing.used_guarantees import USED_GUARANTEES  # noqa: PLC0415
+        from refjs.testing.used_guarantees import KNOWN_BUGS, USED_GUARANTEES  # noqa: PLC0415
         from sim.app.timeline import timeline  # noqa: PLC0415 - imported on first use
         from sim.scenarios.application import build_application_scenario, parse_setup  # noqa: PLC0415
         from sim.search.applications import Observations, first_failure  # noqa: PLC0415
@@ -65,9 +66,11 @@ def _find_first_failure(item: pytest.Function, main: Any, seeds: range, profile:
 
         return missing_extra_message("the marker refjs_sim", "sim", error.name or "")
     try:
-        setup = parse_setup(profile, without if isinstance(without, list | tuple) else [without])
+        setup = parse_setup(release, without if isinstance(without, list | tuple) else [without])
         scenario = build_application_scenario(item.name, lambda: main, str(item.path), setup)
-        found = first_failure(scenario, seeds, seen=Observations(item.config.stash.setdefault(USED_GUARANTEES, set())))
+        seen = Observations(item.config.stash.setdefault(USED_GUARANTEES, set()))
+        found = first_failure(scenario, seeds, seen=seen)
+        item.config.stash.setdefault(KNOWN_BUGS, {}).setdefault(setup.release, set()).update(seen.known_bugs)
     except BadInputError as error:
         return str(error)
     if found is None:

@@ -13,6 +13,7 @@ from zlib import crc32
 
 import msgspec
 
+from refjs.core.cluster.weakening import list_stream_hosts
 from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
@@ -21,6 +22,8 @@ from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.diagnosis.ack_mistakes import parse_ack_subject
 from refjs.support.durations import Duration, nanoseconds
+from refjs.support.known_bugs import StreamUsage
+from refjs.support.release_names import NEWEST, parse_release
 from refjs.testing.virtual import VirtualServer
 from sim.deployments.leafnodes.link import PORT, LeafLink
 
@@ -143,12 +146,16 @@ class Inbox:
 
 @final
 class Workbench:
-    """A JetStream broker with one connected client. ``domain`` is its JetStream domain, which ``connect_to`` needs."""
+    """A JetStream broker with one connected client. ``domain`` is its JetStream domain, which ``connect_to`` needs.
 
-    def __init__(self, domain: str = "") -> None:
+    The broker has the API of ``release``, by default the newest nats-server, and copies streams as that release does.
+    """
+
+    def __init__(self, domain: str = "", *, release: str = NEWEST) -> None:
+        self.release = parse_release(release)
         name = ServerId(domain)
         options = BrokerOptions(server_name=name, server_id=name, domain=domain, leaf=LeafOptions(port=PORT))
-        self.server = VirtualServer(options, seed=crc32(domain.encode())) if domain else VirtualServer()
+        self.server = VirtualServer(options if domain else None, seed=crc32(domain.encode()), release=self.release)
         self._domain = domain
         self._link: LeafLink | None = None
         self._linked: tuple[Workbench, ...] = (self,)
@@ -163,6 +170,14 @@ class Workbench:
     def seconds(self) -> float:
         """The simulated time that has passed since the workbench was created, in seconds."""
         return (self.server.now - self._began) / SECOND
+
+    @property
+    def known_bugs(self) -> list[str]:
+        """The bugs of the release that concern the current streams, and that the workbench may not show."""
+        usage = StreamUsage()
+        for host in list_stream_hosts(self.server.broker):
+            usage.add_replica(host)
+        return usage.list_known_bugs(self.release)
 
     def advance(self, seconds: Duration) -> None:
         """Move time forward by a duration, such as ``"30s"``; a bare number is in seconds.

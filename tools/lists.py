@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from inspect import cleandoc
 from typing import Final, Literal, get_args
@@ -9,9 +10,12 @@ from typing import Final, Literal, get_args
 import msgspec
 
 from benchmarks.generated import put
+from refjs.support import known_bugs
+from refjs.support.release_names import ReleaseRange
 from sim.histories.records import Record
 from sim.scenarios.registry import INTERNAL_SCENARIOS, SCENARIOS
 from tools.client_findings import format_client_findings
+from tools.known_bugs import format_known_bugs
 from tools.plan_page import update_generated_block
 from tools.tidy import ROOT
 
@@ -37,6 +41,7 @@ class Bug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     seen: tuple[str, ...]
     text: str
     cluster: bool = False
+    when: tuple[str, ...] = ()
     traces: tuple[str, ...] = ()
 
 
@@ -78,6 +83,20 @@ def format_bugs() -> str:
             seen = ", ".join(bug.seen) + (" in a cluster" if bug.cluster else "")
             page += f"| {_join_lines(bug.text)} | {seen} | {_format_names(bug.traces)} |\n"
     return page
+
+
+def format_shipped_bugs() -> str:
+    """Return the list that answers use. A bug that was seen on one release is assumed in all that lack a fix."""
+    return format_known_bugs(
+        known_bugs.ReleaseBug(
+            re.sub(r" (refjs|To reproduce) .*", "", _join_lines(bug.text)),
+            f"seen on {', '.join(bug.seen)}",
+            (*conditions.split(),),
+            ReleaseRange(),
+        )
+        for bug in load_bugs()
+        for conditions in bug.when
+    )
 
 
 def format_differences() -> str:
@@ -130,6 +149,7 @@ PAGES: Final[Mapping[str, Callable[[str], str]]] = {
 """For each page, a function that takes its text and returns it with a current list."""
 
 if __name__ == "__main__":
+    known_bugs.RECORD.write_text(format_shipped_bugs(), encoding="utf-8")
     for page_name, update_page in PAGES.items():
         path = FOLDER / page_name
         path.write_text(update_page(path.read_text(encoding="utf-8")), encoding="utf-8")

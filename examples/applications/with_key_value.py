@@ -1,4 +1,4 @@
-"""The key-value API of nats-py. This program reads its own writes, so it fails with `--without fresh-reads`."""
+"""The key-value API of nats-py. The bucket has no direct gets, so the program reads its own writes."""
 
 from common import connect, retry
 
@@ -6,7 +6,7 @@ from common import connect, retry
 async def main(servers: list[str]) -> None:
     """Change a price, and check it with reads, a watcher and the key's history."""
     js = await connect(servers)
-    prices = await retry(js.create_key_value, bucket="prices", history=5, replicas=3, direct=True)
+    prices = await retry(js.create_key_value, bucket="prices", history=5, replicas=3, direct=False)
     watcher = await retry(prices.watch, "tea")
     for number in range(30):
         value = b"price-%d" % number

@@ -1,6 +1,6 @@
 // Five typical mistakes. Each passes on a healthy server. The argument "fixed" selects the corrected version.
 // Compile as RetryExample.java says, and then run:
-//   refjs sim app --exec "java -cp 'target:target/dependency/*' Mistakes retry_without_id"
+//   refjs sim app --exec "java -cp 'target:target/dependency/*' Mistakes retry_without_id" --level severe
 
 import io.nats.client.*;
 import io.nats.client.api.*;

@@ -1,5 +1,5 @@
 // Five typical mistakes. Each passes on a healthy server. The argument "fixed" selects the corrected version.
-//   npm install && refjs sim app --exec 'node mistakes.mjs retry_without_id'
+//   npm install && refjs sim app --exec 'node mistakes.mjs retry_without_id' --level severe
 
 import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";

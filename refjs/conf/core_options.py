@@ -11,8 +11,8 @@ from refjs.conf.options import JetStreamConfig, ServerOptions
 from refjs.core.account.config import NO_LIMIT
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import ServerId
+from refjs.support.release_names import build_api_profile
 
 if TYPE_CHECKING:
     from refjs.core.cluster.options import ClusterOptions
@@ -31,7 +31,8 @@ def build_broker_options(options: ServerOptions, *, memory: int = NO_LIMIT, stor
     The caller adds what only a running process knows: its ID, its keys and the addresses that it has bound.
     """
     limits, js = options.limits, options.js
-    most = js.default_max_consumers or DEFAULT.default_max_consumers
+    profile = build_api_profile(options.release)
+    most = js.default_max_consumers or profile.default_max_consumers
     return BrokerOptions(
         server_name=options.name,
         host=options.host,
@@ -52,7 +53,7 @@ def build_broker_options(options: ServerOptions, *, memory: int = NO_LIMIT, stor
         ping_max=limits.ping_max,
         sync_interval=js.sync_interval,
         sync_always=not js.defers_fsync,
-        profile=replace(DEFAULT, strict_json=js.strict, default_max_consumers=most),
+        profile=replace(profile, strict_json=js.strict and profile.strict_json, default_max_consumers=most),
         bounds=_build_jetstream_bounds(js, memory, storage),
         headers=not options.no_header_support,
         security=options.security,

@@ -381,6 +381,8 @@ class ServerOptions:
     log_time_utc: bool = False
     log_json: bool = False
     """Whether each log line is a JSON object. JSON logging can only be enabled with the flag ``--log_json``."""
+    release: str = ""
+    """The server to behave like, such as ``2.12.8``. The default is refjs, or the newest release on a test server."""
     pid_file: str = ""
     ports_file_dir: str = ""
     # The following options come from the configuration file, although some also have a command-line flag.

@@ -11,7 +11,7 @@ import secrets
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
@@ -29,12 +29,14 @@ from refjs.control.snapshot_file import Snapshot
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.storage.cipher import WrongKey
 from refjs.core.storage.disk import DiskError
+from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.log_line import Level
 from refjs.core.types.time_text import format_duration, format_time
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.listen import ListenError, Sockets, StartError, advertised_addresses, listen, split_address
 from refjs.server.log.logs import Log
 from refjs.server.server import Server
+from refjs.support.release_names import choose_tested_release
 
 _SANDBOXES_MAX: Final = 256
 _NEED_MEMORY_DISK: Final = ("power_failure", "disk_full", "slow_disk", "snapshot", "restore", "reset")
@@ -76,6 +78,7 @@ class Hub:
         self._token = token.encode(errors="replace")
         self.snapshots: dict[str, Snapshot] = {}
         self.root = Sandbox(self, ROOT, [options.name or "n1"], new_clock(), secrets.randbits(_SEED_BITS))
+        self.root.imitate(choose_tested_release(options.release))
         self.sandboxes = {ROOT: self.root}
         [member] = self.root.members
         self.server = member.server = Server(options, log, sockets, member)
@@ -116,7 +119,7 @@ class Hub:
 
     # -- test servers ---------------------------------------------------------------------------------------------
 
-    async def open_sandbox(
+    async def open_sandbox(  # noqa: PLR0913 - the fields of the operation create
         self,
         size: int,
         clock: TestClock,
@@ -124,6 +127,7 @@ class Hub:
         seed: int | None,
         sync_always: bool,
         base: ServerOptions,
+        without: Collection[Guarantee] = (),
         first_port: int = 0,
     ) -> Sandbox:
         """Open the ports of a new test server. The caller must then call ``Sandbox.replace_clock_and_brokers``."""
@@ -133,6 +137,7 @@ class Hub:
         seed = secrets.randbits(_SEED_BITS) if seed is None else seed
         sandbox = Sandbox(self, f"s{next(self._numbers)}", names, clock, seed)
         sandbox.shared_log = self.log
+        sandbox.imitate(choose_tested_release(base.release, without), without)
         options = replace(
             base,
             client_advertise="",

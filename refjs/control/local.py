@@ -16,6 +16,7 @@ from refjs.control.hub import Hub
 from refjs.control.operations import ROOT
 from refjs.server.commands.chosen_options import with_default_host
 from refjs.server.log.logs import Log
+from refjs.support.release_names import parse_release
 
 
 class HubThread(BackgroundService):
@@ -53,10 +54,11 @@ class LocalHub(HubThread):
     """A context manager that does in a thread what ``refjs serve --testing`` does in a process.
 
     Entering the context returns the ``Control`` of the first test server, whose ``create`` method starts more. The test
-    servers listen on free ports of 127.0.0.1. ``options`` can configure users, accounts and limits.
+    servers listen on free ports of 127.0.0.1. ``options`` can configure users, accounts and limits. ``release``
+    is the default for all of them.
     """
 
-    def __init__(self, options: ServerOptions | None = None) -> None:
+    def __init__(self, options: ServerOptions | None = None, *, release: str = "") -> None:
         local = replace(
             with_default_host(options or ServerOptions(), "127.0.0.1"),
             host="127.0.0.1",
@@ -65,4 +67,4 @@ class LocalHub(HubThread):
             cluster=None,
             monitor=MonitorConfig(port=RANDOM_PORT),
         )
-        super().__init__(local)
+        super().__init__(replace(local, release=parse_release(release)) if release else local)

@@ -43,6 +43,7 @@ from refjs.core.types.units import ConnId, Nanos, ServerId
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.server import Dependencies, Server
+from refjs.support.known_bugs import StreamUsage
 
 _FLUSH: Final = DeadlineReached()
 """The event with which a member makes its event loop collect the pending effects."""
@@ -59,6 +60,7 @@ class Group(Shared, Protocol):
     used_at: float
     members: list[Member]
     shared_log: Log | None
+    usage: StreamUsage
 
     def refresh_current_time(self) -> Nanos:
         """Read the clock into ``now``, and return it."""
@@ -118,6 +120,7 @@ class Member:
     def reset_disabled_guarantee_state(self) -> None:
         """Forget what the switched-off guarantees remember about the server's data."""
         self.weakening = Weakening(self.sandbox.without, self.sandbox.used_guarantees, Rng(self.sandbox.seed))
+        self.weakening.note_stream = self.sandbox.usage.add_replica
         self._synced_at = self.sandbox.now
 
     @property

@@ -35,6 +35,7 @@ from refjs.control.fields import (
     make_integer_field_type,
 )
 from refjs.core.types.guarantee import Guarantee
+from refjs.support.release_names import NEWEST
 
 SUBJECT_PREFIX: Final = "$REFJS."
 PAGE_PATH: Final = "/refjs/"
@@ -144,6 +145,8 @@ _STATUS: Final = {
     "http_url": make_field_schema("string", "the URL of the monitoring port, which also serves the control API"),
     "frozen": make_field_schema("boolean", "whether the clock is frozen"),
     "seed": make_field_schema("integer", "the seed of the servers' random choices"),
+    "release": make_field_schema("string", "the nats-server release that the servers behave like, or refjs"),
+    "known_bugs": make_field_schema("array", "the bugs of that release that concern the streams, and may not show"),
     "used_guarantees": make_field_schema(
         "array", "the guarantees that only refjs gives, and that have affected a request"
     ),
@@ -181,15 +184,25 @@ _SERVERS: Final = (
             ),
             Field("sync_always", FLAG, "set `sync_interval: always`, which overrides `synced-acks`", default=False),
             Field("config", CONFIG, "accounts, users and limits, in the format of a configuration file"),
-            Field("release", RELEASE, "the server to behave like", "refjs", former_name="profile"),
-            Field("without", TEXTS, f"the guarantees to switch off: {', '.join(Guarantee)}"),
+            Field(
+                "release",
+                RELEASE,
+                f"the server to behave like (default: {NEWEST}, or that of serve --release)",
+                former_name="profile",
+            ),
+            Field("without", TEXTS, f"behave like refjs, but without these guarantees: {', '.join(Guarantee)}"),
             Field(
                 "idle_timeout", DURATION, "delete the server after this real time without use (default: 1h; 0: never)"
             ),
         ),
         _STATUS,
     ),
-    Operation("delete", "stop a test server that create has started", "refjs.control.servers:delete"),
+    Operation(
+        "delete",
+        "stop a test server that create has started",
+        "refjs.control.servers:delete",
+        reply={"notes": make_field_schema("array", "the lines that name the known bugs which concern its streams")},
+    ),
     Operation(
         "servers",
         "list the test servers and the snapshots",

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from functools import partial
 from heapq import heappop, heappush
@@ -40,6 +40,8 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from refjs.diagnosis import Recorder
 from refjs.server.log.logs import Log
+from refjs.support.known_bugs import StreamUsage
+from refjs.support.release_names import NEWEST, list_missing_guarantees
 
 _DRIFT_MAX: Final = 2 * MILLISECOND
 """While the clock is stopped, the real-time timers are corrected at most this often."""
@@ -98,7 +100,9 @@ class Sandbox:
         self.rng = Rng(seed)
         self.now, self._offset = clock.read()
         """The time of the event that is being handled."""
-        self.without: list[Guarantee] = []
+        self.release = NEWEST
+        self.without = list(list_missing_guarantees(NEWEST))
+        self.usage = StreamUsage()
         self.used_guarantees: set[Guarantee] = set()
         self.watcher: Watcher | None = None
         self.used_at = time.monotonic()
@@ -132,6 +136,16 @@ class Sandbox:
             raise ControlError(
                 f"the test server {self.id} stopped after an internal error: {self.internal_error!r}", 500
             )
+
+    def imitate(self, release: str, without: Collection[Guarantee] = ()) -> None:
+        """Give up the guarantees that a parsed release lacks, and those in ``without``, before the cores start."""
+        self.release, self.without[:] = release, list_missing_guarantees(release, without)
+
+    def list_known_bugs(self) -> list[str]:
+        """Return the bugs of the release that concern a stream which has existed since the last reset."""
+        for host in self.leader_stream_hosts():
+            self.usage.add_replica(host)
+        return self.usage.list_known_bugs(self.release)
 
     def leader_stream_hosts(self) -> Iterator[StreamHost]:
         """Yield each stream that a running server leads."""
@@ -321,6 +335,10 @@ class Sandbox:
         """Apply a rule to the leader of ``stream``. ``own`` names the client's server, which stands in for none."""
         if rule.action is Action.CRASH_AFTER_WRITE:
             self.deliver_peer_messages()  # In a cluster, the write is complete after its replication.
+            for member in [each for each in self.members if each.weakening.delayed]:
+                member.weakening.end_follower_lag()
+                member.turn(DeadlineReached())
+                self.deliver_peer_messages()
         group, members = self.raft_groups_by_stream().get(stream, ("", []))
         leader = None if rule.action is Action.PAUSE else leader_of(members, group)
         victim = leader or next(each for each in self.members if each.name == own)
@@ -380,6 +398,7 @@ class Sandbox:
         self.outages.clear()
         self.rules.clear()
         self.used_guarantees.clear()
+        self.usage = StreamUsage()
         self.reactions.clear()
         self.recorder = Recorder(lambda: self.now)
         self.clock = clock

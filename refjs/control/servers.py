@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from refjs.control import snapshots
@@ -11,7 +12,8 @@ from refjs.control.server_config import apply_config
 from refjs.core.types.guarantee import ON_NATS_SERVER, Guarantee
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Nanos
-from refjs.support.release_names import REFJS
+from refjs.support.known_bugs import describe_known_bugs
+from refjs.support.release_names import REFJS, describe_release
 
 if TYPE_CHECKING:
     from refjs.control.hub import Hub
@@ -36,7 +38,11 @@ def status(sandbox: Sandbox) -> Json:
         text.append(f"  {each['url']}  {each['name']} ({each['state']}{role})")
     used = sorted(sandbox.used_guarantees)
     text += [f"On nats-server, {ON_NATS_SERVER[each]}. To test that, create with without={each}." for each in used]
+    bugs = sandbox.list_known_bugs()
+    text += [f"It behaves like {describe_release(sandbox.release)}.", *describe_known_bugs(sandbox.release, bugs)]
     return {
+        "release": sandbox.release,
+        "known_bugs": bugs,
         "used_guarantees": [each.value for each in used],
         "server": sandbox.id,
         "now": now,
@@ -61,7 +67,7 @@ async def create(  # noqa: PLR0913 - one argument per request field
     seed: int | None,
     sync_always: bool,
     config: str | None,
-    release: str,
+    release: str | None,
     without: list[str] | None,
     idle_timeout: Nanos | None,
 ) -> Json:
@@ -75,8 +81,9 @@ async def create(  # noqa: PLR0913 - one argument per request field
     for name in set(names) - set(Guarantee):
         raise unknown_name_error("guarantee", name, Guarantee)
     options = hub.server.options if config is None else apply_config(hub.server.options, config)
-    created = await hub.open_sandbox(size, clock, seed=seed, sync_always=sync_always, base=options)
-    created.without += [each for each in Guarantee if each in names or release != REFJS]
+    options = replace(options, release=release or (REFJS if names else hub.root.release))
+    lacks = [*map(Guarantee, names)]
+    created = await hub.open_sandbox(size, clock, seed=seed, sync_always=sync_always, base=options, without=lacks)
     hub.delete_sandbox_when_idle(created, hub.idle_timeout if idle_timeout is None else idle_timeout)
     try:
         if saved is None:
@@ -94,7 +101,8 @@ def delete(hub: Hub, sandbox: Sandbox) -> Json:
     if sandbox is hub.root:
         raise ControlError(f"the test server {sandbox.id} ends with the process; name another in the field server", 409)
     hub.delete_sandbox(sandbox)  # The reply may have to leave through one of the server's own sockets.
-    return {"text": [f"Deleted test server {sandbox.id}."]}
+    notes = describe_known_bugs(sandbox.release, sandbox.list_known_bugs())
+    return {"notes": notes, "text": [f"Deleted test server {sandbox.id}.", *notes]}
 
 
 def servers(hub: Hub, _sandbox: Sandbox) -> Json:

@@ -24,6 +24,7 @@ from refjs.search.budget import Budget
 from refjs.search.loop import Loop, Task, play_each
 from refjs.search.shrinking import Pace, shrink_failure
 from refjs.search.workers import CoroutinePool, cancel_and_wait
+from refjs.support.release_names import REFJS
 
 _STARTING_SECONDS: Final = 2.0
 """How long a scenario keeps others from starting after its driver's greeting, unless it reaches its fault sooner."""
@@ -73,7 +74,7 @@ class Suite:
         self, scenarios: Sequence[Scenario], *, shrinks: bool = False, budget: Budget | None = None
     ) -> list[Outcome]:
         """Return the outcomes in order. Raise ``SuiteError`` if the driver or the servers do not start."""
-        local, budget, unique = LocalHub(), budget or Budget(), dict.fromkeys(scenarios)
+        local, budget, unique = LocalHub(release=REFJS), budget or Budget(), dict.fromkeys(scenarios)
 
         def admit_next_scenario() -> bool:
             """With a budget, a scenario is taken only when it can start. Otherwise it could start after the end."""

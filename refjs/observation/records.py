@@ -39,3 +39,5 @@ class AppRan(msgspec.Struct, frozen=True, tag="application", omit_defaults=True)
     """The guarantees that only refjs gives, and that affected a request of the application."""
     stall: str = ""
     """Describes a consumer, a watcher or a task that has stopped for good, although it does not without faults."""
+    known_bugs: tuple[str, ...] = ()
+    """The bugs of the nats-server release that concern the application's streams, and that a run may not show."""

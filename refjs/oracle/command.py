@@ -7,12 +7,12 @@ import json
 import sys
 from typing import IO, Final, final
 
-from refjs.core.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.profile import DEFAULT, Profile
 from refjs.oracle.asked_server import AskedServer
 from refjs.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
 from refjs.support import vocabulary
 from refjs.support.help_text import SubParsers, format_exit_codes
-from refjs.support.release_names import find_measured_release
+from refjs.support.release_names import build_api_profile, parse_release
 
 _OK: Final = 0
 _WRONG_USAGE: Final = 2
@@ -77,9 +77,10 @@ class Oracle:
 
     def _start_server(self, question: Question) -> AskedServer:
         try:
-            release = profile(question.text("as")) if question.has_field("as") else self._release
+            given = [question.text(name) for name in ("release", "as") if question.has_field(name)]
+            release = build_api_profile(parse_release(given[0])) if given else self._release
         except ValueError as error:
-            raise QuestionError(f"There is {error}.") from error
+            raise QuestionError(f"{str(error).capitalize()}.") from error
         return AskedServer(release, question.duration_field("ping_interval"))
 
 
@@ -92,7 +93,7 @@ def add_parser(subparsers: SubParsers) -> None:
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    which = f"behave like this nats-server release, such as 2.12 or 2.12.1 (default: {DEFAULT.release})"
+    which = f"the server to behave like (default: {DEFAULT.release})"
     vocabulary.add_release_option(parser, which)
     vocabulary.add_json_option(parser, "has no effect, because the answers are always JSON")
     parser.set_defaults(release=DEFAULT.release)
@@ -101,7 +102,7 @@ def add_parser(subparsers: SubParsers) -> None:
 def run(args: argparse.Namespace) -> int:
     """Respond to oracle requests until stdin is closed."""
     try:
-        oracle = Oracle(profile(find_measured_release(args.release)))
+        oracle = Oracle(build_api_profile(args.release))
     except ValueError as error:
         sys.stderr.write(f"refjs oracle: there is {error}\n")
         return _WRONG_USAGE

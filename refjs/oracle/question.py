@@ -30,7 +30,7 @@ _SENT: Final = (*_BYTES, "repeat")
 _MESSAGE: Final = ("on", "subject", "headers", "header_block", *_SENT)
 
 OPS: Final[Mapping[str, tuple[str, ...]]] = {
-    "new": ("as", "ping_interval"),
+    "new": ("release", "as", "ping_interval"),
     "connect": ("on", "options"),
     "open": ("on",),
     "close": ("on",),

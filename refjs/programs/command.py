@@ -15,6 +15,7 @@ from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
 from refjs.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.observation.stalls import STALL_AFTER
+from refjs.programs.cluster import read_cluster_start
 from refjs.programs.findings import Finding, Findings
 from refjs.programs.plan import Intensity
 from refjs.programs.plan_file import load_program_plan
@@ -23,6 +24,8 @@ from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
+from refjs.support.known_bugs import describe_known_bugs
+from refjs.support.release_names import choose_tested_release
 from refjs.support.terminal import escape_control_chars
 from refjs.support.verdict_kind import Kind
 from refjs.support.wording import format_count
@@ -32,13 +35,17 @@ _HARMS: Final = {Kind.SAFETY: "the command exited with an error", Kind.LIVENESS:
 _STALL: Final = "a part of the application stalled after the faults ended"
 _NO_TESTS: Final = "To judge each test by itself, use go test -json, or write JUnit XML to $REFJS_JUNIT."
 _MILDER: Final = "These faults need retries in the application. For a suite that has none, use --level mild."
+_HARDER: Final = "Mild faults lose no message. To test retries and idempotence, add --level moderate."
 
 
 def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range) -> int:
     """Run the search, and print what it has found, also after an interrupt."""
     plan = args.plan and load_program_plan(args.plan)
+    args.release = (
+        plan.release if plan and not args.release and not without else choose_tested_release(args.release, without)
+    )
     if plan is not None:
-        plan = msgspec.structs.replace(plan, without=without or plan.without)
+        plan = msgspec.structs.replace(plan, release=args.release, without=without or plan.without)
         if not args.kill and any(each.action is Action.KILL_PROGRAM for each in plan.faults):
             raise BadInputError("the plan kills the command; add --kill to allow that")
     if args.port and (args.jobs or 1) > 1:
@@ -47,12 +54,13 @@ def search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range
         raise BadInputError("--stop-after already ends every run; leave out --timeout")
     search = ProgramSearch(
         command=args.exec,
+        release=args.release,
         without=without,
-        intensity=Intensity(args.level or Intensity.SEVERE),
+        intensity=Intensity(args.level or Intensity.MILD),
         may_kill=args.kill,
         stops_early=args.fail_fast,
         jobs=args.jobs or 1,
-        port=args.port,
+        start=read_cluster_start(args.port, args.config, args.snapshot),
         seconds=args.timeout,
         stop_after=args.stop_after,
         seen=Findings(stall_after=(args.stall_after or 0) * SECOND or STALL_AFTER),
@@ -124,10 +132,11 @@ def _build_json(args: Namespace, seen: Findings, files: list[Path]) -> dict[str,
     ]
     for failure, file in zip(failures, files, strict=False):
         failure["plan_file"] = str(file)
-    result: dict[str, object] = {"seeds": 1 if args.plan else seen.runs}
+    result: dict[str, object] = {"release": args.release, "seeds": 1 if args.plan else seen.runs}
     result |= {"faults": seen.faults, "tests": seen.count_judged_tests(), "left_out": seen.left_out}
     optional = {
         "used_guarantees": sorted(seen.used_guarantees),
+        "known_bugs": list(seen.known_bugs),
         "remarks": seen.remarks,
         "ended_early": seen.ended_early,
     }
@@ -167,9 +176,11 @@ def _list_remarks(args: Namespace, seen: Findings, kind: Kind | None) -> list[st
         lines += [f"{seen.ended_early:,} of them skipped tests that run without faults."] if seen.ended_early else []
         lines += describe_remarks(seen.remarks)
         lines += describe_used_guarantees(seen.used_guarantees)
+        lines += describe_known_bugs(args.release, seen.known_bugs)
+        lines += [] if args.level or args.plan else [_HARDER]
     if kind in (Kind.SAFETY, Kind.LIVENESS) and not args.plan:
         has_tests = seen.count_judged_tests() > 0
-        lines += ["", _MILDER] if has_tests and args.level is None else []
+        lines += ["", _MILDER] if has_tests and args.level not in (None, Intensity.MILD) else []
         lines += [_NO_TESTS] if not has_tests and "test" in args.exec else []
     return lines
 

@@ -65,6 +65,8 @@ class Findings:
     remarks: dict[str, list[int]] = field(default_factory=dict)
     """The seeds in which each suspicious thing happened."""
     used_guarantees: set[Guarantee] = field(default_factory=set)
+    known_bugs: dict[str, None] = field(default_factory=dict)
+    """An ordered set."""
     _healthy: list[list[Conduct]] = field(default_factory=list)
     _groups: dict[tuple[str, Kind, str], Finding] = field(default_factory=dict)
 
@@ -88,6 +90,7 @@ class Findings:
         self.runs += 1
         self.faults += len(run.hits)
         self.used_guarantees.update(run.ran.used_guarantees)
+        self.known_bugs |= dict.fromkeys(run.ran.known_bugs)
         if run.kind is Kind.OK and self.control is not None:
             self.ended_early += len(run.tests.keys() - self.left_out) < len(self.control.tests.keys() - self.left_out)
             if doubt := self._judge_stalls(run).doubt:

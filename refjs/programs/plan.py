@@ -14,6 +14,7 @@ from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
+from refjs.support.release_names import NEWEST
 from refjs.support.yaml_file import dump_yaml
 
 _FAULTS_MAX: Final = 3
@@ -39,7 +40,7 @@ MILD_FAULTS: Final = (Action.PAUSE, Action.RECONNECT)
 
 @final
 class ProgramPlan(msgspec.Struct, frozen=True):
-    """The faults of one run, and the guarantees that its cluster does not give.
+    """The faults of one run, the release of its cluster, and the guarantees that it lacks if that is refjs.
 
     A rule selects the program's ``nth`` message of its kind, or the next one that suits its action. It has no other
     condition, because tests randomise their names.
@@ -48,11 +49,12 @@ class ProgramPlan(msgspec.Struct, frozen=True):
     seed: int = 0
     without: tuple[Guarantee, ...] = ()
     faults: tuple[Rule, ...] = ()
+    release: str = NEWEST
 
     def as_data(self) -> dict[str, object]:
         """Return the plan as it is saved."""
         without, faults = [each.value for each in self.without], [each.as_fields() for each in self.faults]
-        return {"seed": self.seed, "without": without, "faults": faults}
+        return {"seed": self.seed, "release": self.release, "without": without, "faults": faults}
 
     def to_yaml(self) -> str:
         """Return the plan as YAML."""

@@ -15,6 +15,7 @@ from refjs.core.types.guarantee import Guarantee
 from refjs.programs.plan import ProgramPlan
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import FileTooLargeError, read_text_file
+from refjs.support.release_names import NEWEST, REFJS, parse_release
 from refjs.support.validation_errors import format_validation_error
 from refjs.support.yaml_file import BadYamlError, parse_yaml
 
@@ -40,8 +41,13 @@ _FORMER_NAMES: Final = {
 @final
 class _SavedPlan(msgspec.Struct, forbid_unknown_fields=True):
     seed: int = 0
-    without: tuple[Guarantee, ...] = ()
+    without: tuple[Guarantee, ...] | None = None
     faults: tuple[dict[str, Any], ...] = ()
+    release: str = ""
+
+    def __post_init__(self) -> None:
+        # A plan up to 0.5.0 ran on refjs. It has no release, and always has the field ``without``.
+        self.release = parse_release(self.release or (NEWEST if self.without is None else REFJS))
 
 
 @final
@@ -67,7 +73,7 @@ def load_program_plan(path: Path) -> ProgramPlan:
         raise BadInputError(f"{path} is larger than 1 MiB, so it is not a plan for --exec") from None
     except BadYamlError as error:
         raise BadInputError(f"{path} is not a valid plan for --exec: {error}") from error
-    return ProgramPlan(saved.seed, saved.without, faults)
+    return ProgramPlan(saved.seed, saved.without or (), faults, saved.release)
 
 
 def _read_rule(number: int, fields: Json) -> Rule:

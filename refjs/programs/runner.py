@@ -14,7 +14,6 @@ from typing import BinaryIO, Final, NamedTuple, final
 
 from msgspec.structs import replace
 
-from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
 from refjs.control.rules import Rule
 from refjs.control.sandbox import Sandbox
@@ -22,6 +21,7 @@ from refjs.observation.output import generalise_cause
 from refjs.observation.records import AppRan
 from refjs.observation.stalls import Conduct
 from refjs.observation.timeline import format_timeline
+from refjs.programs.cluster import ClusterStart
 from refjs.programs.injector import Injector
 from refjs.programs.plan import Moment, ProgramPlan
 from refjs.programs.results import (
@@ -35,7 +35,6 @@ from refjs.programs.results import (
 from refjs.support.processes.supervisor import Process, kill_group, launch_process
 from refjs.support.verdict_kind import Kind
 
-_SERVERS: Final = 3
 _POLL_SECONDS: Final = 0.03
 _READ_MAX: Final = 1 << 16
 """The amount of new output that one poll keeps, so that a program that floods its output cannot stall the servers."""
@@ -93,19 +92,10 @@ class TimeLimit(NamedTuple):
     is_service: bool = False
 
 
-async def run_program(hub: Hub, command: str, plan: ProgramPlan, limit: TimeLimit, port: int | None) -> ProgramRun:
+async def run_program(hub: Hub, command: str, plan: ProgramPlan, limit: TimeLimit, start: ClusterStart) -> ProgramRun:
     """Run a shell command with the faults of ``plan``."""
-    sandbox = await hub.open_sandbox(
-        _SERVERS,
-        new_clock(),
-        seed=plan.seed % (1 << 53),
-        sync_always=False,
-        base=hub.server.options,
-        first_port=port or 0,
-    )
+    sandbox = await start.open_cluster(hub, plan)
     try:
-        sandbox.without += plan.without
-        sandbox.replace_clock_and_brokers(new_clock())
         for member in sandbox.members:
             member.weakening.is_paused = lambda name: any(each.pauses for each in sandbox.members if each.name == name)
         with TemporaryDirectory(prefix="refjs-app-", ignore_cleanup_errors=True) as folder:
@@ -117,7 +107,8 @@ async def run_program(hub: Hub, command: str, plan: ProgramPlan, limit: TimeLimi
         injector, outcome = program.injector, "returned" if kind is Kind.OK else "exception"
         now, used = injector.journal.clock(), tuple(sorted(sandbox.used_guarantees))
         ran = AppRan(now, outcome, detail, now, "", (), injector.journal.list_events(), used)
-        played = ProgramPlan(plan.seed, plan.without, tuple(injector.hits))
+        ran = replace(ran, known_bugs=tuple(sandbox.list_known_bugs()))
+        played = replace(plan, faults=tuple(injector.hits))
         conduct = injector.journal.readers.list_conduct()
         return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests, conduct)
     finally:

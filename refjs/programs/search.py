@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import partial
+from http import HTTPStatus
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from refjs.control.local import LocalHub
 from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
+from refjs.programs.cluster import ClusterStart
 from refjs.programs.findings import Finding, Findings
 from refjs.programs.plan import MILD_FAULTS_MAX, Intensity, ProgramPlan, generate_faults, restrict_moments
 from refjs.programs.results import COMMAND
@@ -43,12 +45,13 @@ class ProgramSearch:
     """The settings and the state of one search. After an interrupt, ``seen`` has what was found until then."""
 
     command: str
+    release: str
     without: tuple[Guarantee, ...] = ()
-    intensity: Intensity = Intensity.SEVERE
+    intensity: Intensity = Intensity.MILD
     may_kill: bool = False
     stops_early: bool = False
     jobs: int = 1
-    port: int | None = None
+    start: ClusterStart = field(default_factory=ClusterStart)
     seconds: float | None = None
     stop_after: float | None = None
     seen: Findings = field(default_factory=Findings)
@@ -65,15 +68,17 @@ class ProgramSearch:
                 else:
                     self._replay_plan(plan)
             except ControlError as error:
-                busy = f"the test server cannot open port {self.port}; stop the server that uses it"
-                raise BadInputError(busy if self.port else f"{error}; lower --jobs") from error
+                if error.code not in (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS):
+                    raise BadInputError(str(error)) from error
+                busy = f"the test server cannot open port {self.start.port}; stop the server that uses it"
+                raise BadInputError(busy if self.start.port else f"{error}; lower --jobs") from error
 
     def _open_workers(self) -> CoroutinePool[ProgramPlan, ProgramRun]:
         return CoroutinePool(self._play_plan, self.jobs, self._local.submit)
 
     async def _play_plan(self, plan: ProgramPlan) -> ProgramRun:
         limit = TimeLimit(self.stop_after or self.seconds or _FIRST_RUN_SECONDS, is_service=bool(self.stop_after))
-        return self.seen.mark_stall(await run_program(self._local.hub, self.command, plan, limit, self.port))
+        return self.seen.mark_stall(await run_program(self._local.hub, self.command, plan, limit, self.start))
 
     def _replay(self, plan: ProgramPlan) -> list[ProgramRun]:
         with self._open_workers() as workers:
@@ -108,7 +113,7 @@ class ProgramSearch:
             finding.replays = Replays(sum(map(finding.is_shown_by, runs)), REPLAYS)
 
     def _search_seeds(self, seeds: range, budget: Budget) -> None:
-        healthy = ProgramPlan(seeds[0], self.without)
+        healthy = ProgramPlan(seeds[0], self.without, release=self.release)
         if (control := self._play_controls(healthy, 1)) is None:
             return
         self.seconds = self.seconds or _RECOVERY_SECONDS + 3 * control.ran.ended_at / SECOND
@@ -117,7 +122,7 @@ class ProgramSearch:
             raise BadInputError(f"the command sends only API requests, which get no faults at --level {self.intensity}")
         self._progress.update(description="running the command under faults")
         generate = partial(generate_faults, moments=moments, may_kill=self.may_kill, intensity=self.intensity)
-        plans = (ProgramPlan(seed, self.without, generate(seed)) for seed in budget.limit(seeds))
+        plans = (replace(healthy, seed=seed, faults=generate(seed)) for seed in budget.limit(seeds))
         with self._open_workers() as workers:
             for run in play_each(workers, plans):
                 self.seen.add_run(run)

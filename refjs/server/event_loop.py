@@ -138,7 +138,9 @@ class EventLoop:
         self._room = connection_capacity()
         self._last_id = 0
         self.cluster: cluster.Node | None = None
-        """The same object as ``broker`` on a clustered server, or None on a standalone server."""
+        """The core of a clustered server, or None on a standalone server."""
+        self.step_cluster: Callable[[NodeEvent, Nanos], Sequence[NodeEffect]] | None = None
+        """If it is set, it receives the cluster events instead of ``cluster``."""
         self.peers: Peers | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._armed_for: Nanos = 0
@@ -211,7 +213,7 @@ class EventLoop:
     def handle_cluster_event(self, event: NodeEvent) -> None:
         """Pass a cluster event to this server's ``Node`` and execute the effects that the ``Node`` returns."""
         assert self.cluster is not None, "only a clustered server receives cluster events"
-        self._run_broker_step(self.cluster.step, event)
+        self._run_broker_step(self.step_cluster or self.cluster.step, event)
 
     def turn(self, event: Event) -> None:
         """Pass one event to the broker and execute the resulting effects."""

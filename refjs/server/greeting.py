@@ -7,11 +7,11 @@ from typing import Final
 
 from refjs.conf.options import CIPHER_NAMES, ServerOptions
 from refjs.core.types.log_line import Level
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.sizes import format_size
 from refjs.server.default_store import find_jetstream_dir
 from refjs.server.machine.capacity import Capacity
 from refjs.server.settings import unsupported
+from refjs.support.release_names import build_api_profile
 
 _PAYLOAD_MAX: Final = 8 << 20
 FEATURE_FLAGS: Final = {
@@ -76,4 +76,4 @@ def jetstream_startup_log_lines(options: ServerOptions, capacity: Capacity) -> I
         yield f"  Domain:          {js.domain}"
     if js.key:
         yield f"  Encryption:      {CIPHER_NAMES[js.cipher]}"
-    yield f"  API Level:       {DEFAULT.api_level}"
+    yield f"  API Level:       {build_api_profile(options.release).api_level}"

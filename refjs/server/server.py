@@ -52,9 +52,11 @@ from refjs.server.server_id import RandomIdentity
 from refjs.server.unreadable_metadata import retry_while_metadata_unreadable
 from refjs.server.websocket_listener import websocket_auth_config
 from refjs.support.core_build import CORE
+from refjs.support.release_names import REFJS, build_api_profile
 
 if TYPE_CHECKING:
     from refjs.core.cluster.node import Node
+    from refjs.server.imitation import WeakenedCore
     from refjs.server.links.routes import Endpoints, Routes
     from refjs.server.machine.files import FileDisk
     from refjs.server.monitor_http import Mount
@@ -133,6 +135,7 @@ class Server:
         facts = config_for_monitoring(options, self._capacity, started=self._started, loaded=self._started)
         self._gauges = Gauges(facts, self._pending_bytes, self._stalled_client_count)
         self._node: EventLoop | None = None
+        self._weakened: WeakenedCore | None = None
         self._given: BrokerOptions
         """The options that the core was last given."""
         self._disk: FileDisk | None = None
@@ -178,6 +181,7 @@ class Server:
             settings=self._config.clients,
         )
         self._node.cluster, self._node.peers = member, self._routes
+        self._node.step_cluster = None if self._weakened is None else self._weakened.step_cluster
         if self._harness is None:
             self._node.congestion = self.broker.engine.router.congestion
         self._node.reload, self._node.met = self._reread_config, self.met
@@ -358,7 +362,7 @@ class Server:
 
     def _log_startup(self) -> None:
         self.log.write_info("Starting nats-server")
-        self.log.write_info(f"  Version:  {VERSION}")
+        self.log.write_info(f"  Version:  {build_api_profile(self.options.release).release}")
         self.log.write_info(f"  Engine:   refjs {refjs.__version__}, core {CORE}")
         self.log.write_info(f"  Name:     {self.name}")
         self.log.write_info(f"  ID:       {self.server_id}")
@@ -526,12 +530,17 @@ class Server:
                 self.broker = Broker(
                     options, now=now, seed=seed, disk=self._disk, keys=self.build_store_keyring(), **seams
                 )
-                return self.broker, None
+                return self._imitate_release(self.broker, seed), None
             from refjs.core.cluster.node import Node
 
+            cluster = build_cluster_options(self.options, self.name)
+            if self._imitates_release:
+                from refjs.server.imitation import build_weakening
+
+                build_weakening(seed).adjust_options(cluster)
             member = Node(
                 options,
-                build_cluster_options(self.options, self.name),
+                cluster,
                 disk=self._disk if self._disk is not None else MemoryDisk(),
                 now=now,
                 seed=seed,
@@ -545,7 +554,22 @@ class Server:
         except ClaimsError as error:
             raise StartError(str(error)) from error
         self.broker = member.broker
-        return member, member
+        return self._imitate_release(member, seed), member
+
+    @property
+    def _imitates_release(self) -> bool:
+        return self.options.release not in ("", REFJS)
+
+    def _imitate_release(self, core: Broker | Node, seed: int) -> Machine:
+        """Return the core itself, or the core without the guarantees of refjs if the options name a release."""
+        if not self._imitates_release:
+            return core
+        from refjs.server.imitation import WeakenedCore, build_weakening
+
+        self._weakened = WeakenedCore(core, build_weakening(seed))
+        kept = "but a restart or a power failure loses no more than on refjs; --testing imitates those losses too"
+        self.log.write(Level.WARN, f"Behaving like nats-server {self.options.release}, {kept}")
+        return self._weakened
 
     def build_store_keyring(self) -> Keyring:
         """Return the keys that encrypt the store."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
+from dataclasses import replace
 from typing import Final, NamedTuple
 
-from refjs.core.types.profile import DEFAULT, RELEASES, Version
+from refjs.core.types.guarantee import Guarantee
+from refjs.core.types.profile import DEFAULT, RELEASES, Profile, Version, profile
 
 REFJS: Final = "refjs"
 """The release that stands for refjs itself, with all its guarantees."""
@@ -51,6 +54,22 @@ def find_measured_release(text: str) -> str:
     if release == REFJS:
         return NEWEST
     return next((each for each in reversed(RELEASES) if version_of(each) <= version_of(release)), RELEASES[0])
+
+
+def build_api_profile(text: str) -> Profile:
+    """Return the protocol and the API of a release, under its own version number. An empty text means refjs."""
+    release = parse_release(text or REFJS)
+    return DEFAULT if release in (REFJS, NEWEST) else replace(profile(find_measured_release(release)), release=release)
+
+
+def choose_tested_release(text: object, without: Collection[Guarantee] = ()) -> str:
+    """Return the release against which an application is tested. Only refjs has guarantees to switch off."""
+    return parse_release(text) if text not in (None, "") else REFJS if without else NEWEST
+
+
+def list_missing_guarantees(release: str, without: Collection[Guarantee] = ()) -> tuple[Guarantee, ...]:
+    """Return the guarantees that a parsed release does not give. No release of nats-server gives any."""
+    return tuple(each for each in Guarantee if release != REFJS or each in without)
 
 
 def describe_release(release: str) -> str:

@@ -20,6 +20,7 @@ from refjs.core.types.units import MINUTE, Nanos
 from refjs.server.log.logs import Log
 from refjs.server.server import Server
 from refjs.support.durations import Duration, nanoseconds
+from refjs.support.release_names import parse_release
 
 _ROUNDS: Final = 5
 """The number of event loop iterations in which the server reads what its clients have already sent."""
@@ -40,10 +41,13 @@ class InProcessServer:
     """A context manager that runs a test server in a thread, by default with JetStream on a free port of 127.0.0.1.
 
     Its data is in memory, unless ``options`` has a store directory. ``control`` has the operations of a test server.
+    It behaves like ``release``, by default the newest nats-server.
     """
 
-    def __init__(self, options: ServerOptions | None = None) -> None:
+    def __init__(self, options: ServerOptions | None = None, *, release: str = "") -> None:
         self._options = options or ServerOptions(host="127.0.0.1", port=RANDOM_PORT, jetstream=True)
+        if release:
+            self._options = replace(self._options, release=parse_release(release))
         if self._options.cluster is not None and self._options.cluster.port:
             raise ValueError("an InProcessServer has no routes; use ClusterProcesses, or a test server with the size 3")
         self.control: Control

@@ -9,6 +9,8 @@ server:
   ``@pytest.mark.refjs(size=3, frozen=True)``.
 - ``virtual_server``: a server that uses no sockets and runs in virtual time.
 
+All of them behave like the newest nats-server, unless the marker ``refjs`` has another ``release``.
+
 pytest loads the refjs plugin even for projects that use no refjs fixture. To keep pytest's startup fast, the plugin
 imports the server code only when a test requests a refjs fixture.
 """
@@ -49,13 +51,13 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("--refjs-keep needs -n 0, because a worker's servers end with the worker")
     config.addinivalue_line(
         "markers",
-        "refjs(size, frozen, start, snapshot, seed, config, profile, without): options for refjs_sync and refjs_async",
+        "refjs(size, frozen, start, snapshot, seed, config, release, without): options for the refjs fixtures",
     )
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Name the guarantees that the tests have used, but that nats-server does not give."""
-    from refjs.testing.used_guarantees import USED_GUARANTEES  # noqa: PLC0415 - imported on first use
+    """Name the guarantees that the tests have used but nats-server does not give, and the bugs that concern them."""
+    from refjs.testing.used_guarantees import KNOWN_BUGS, USED_GUARANTEES  # noqa: PLC0415 - imported on first use
 
     used = config.stash.setdefault(USED_GUARANTEES, set())
     for name in sorted(used):
@@ -63,6 +65,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
         advice = f'To test that, add without="{name}" to the marker.'
         terminalreporter.write_line(f"refjs: on nats-server, {ON_NATS_SERVER[name]}. {advice}")
+    for release, bugs in config.stash.get(KNOWN_BUGS, {}).items():
+        from refjs.support.known_bugs import describe_known_bugs  # noqa: PLC0415 - imported on first use
+
+        for line in describe_known_bugs(release, sorted(bugs)):
+            terminalreporter.write_line(f"refjs: {line}")
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -88,6 +95,28 @@ def _explain_missing_dependency(fixture: str) -> Iterator[None]:
         raise pytest.fail.Exception(message, pytrace=False) from None
 
 
+def _read_markers(request: pytest.FixtureRequest) -> dict[str, object]:
+    markers = reversed(list(request.node.iter_markers("refjs")))  # The closest marker wins.
+    return {name: value for marker in markers for name, value in marker.kwargs.items()}
+
+
+def _read_release(request: pytest.FixtureRequest) -> str:
+    from refjs.support.release_names import choose_tested_release  # noqa: PLC0415 - imported on first use
+
+    try:
+        return choose_tested_release(_read_markers(request).get("release"))
+    except ValueError as error:
+        raise pytest.fail.Exception(f"refjs: {error}", pytrace=False) from None
+
+
+def _note_for_summary(request: pytest.FixtureRequest, server: Control) -> None:
+    from refjs.testing.used_guarantees import KNOWN_BUGS, USED_GUARANTEES  # noqa: PLC0415 - imported on first use
+
+    status, stash = server.call("status"), request.config.stash
+    stash.setdefault(USED_GUARANTEES, set()).update(status["used_guarantees"])
+    stash.setdefault(KNOWN_BUGS, {}).setdefault(status["release"], set()).update(status["known_bugs"])
+
+
 @pytest.fixture(scope="session")
 def refjs_hub(pytestconfig: pytest.Config) -> Iterator[Control]:
     """Provide the test server that creates the servers of all tests, and that holds the snapshots."""
@@ -103,18 +132,15 @@ def refjs_hub(pytestconfig: pytest.Config) -> Iterator[Control]:
 def refjs_sync(refjs_hub: Control, request: pytest.FixtureRequest) -> Iterator[Control]:
     """Provide a new test server at ``refjs_sync.url``, with blocking methods such as ``advance("1h")``."""
     from refjs.control.fields import ControlError  # noqa: PLC0415 - imported on first use
-    from refjs.testing.used_guarantees import USED_GUARANTEES  # noqa: PLC0415 - imported on first use
 
-    markers = reversed(list(request.node.iter_markers("refjs")))  # The closest marker wins.
     try:
-        server = refjs_hub.create(**{name: value for marker in markers for name, value in marker.kwargs.items()})
+        server = refjs_hub.create(**_read_markers(request))
     except ControlError as error:
         raise pytest.fail.Exception(f"refjs: {error}", pytrace=False) from None
     request.node.stash[_SERVER] = server
     yield server
     try:
-        status = server.call("status")  # This fails if the server has stopped after an internal error.
-        request.config.stash.setdefault(USED_GUARANTEES, set()).update(status["used_guarantees"])
+        _note_for_summary(request, server)  # This fails if the server has stopped after an internal error.
     except ControlError as error:
         if error.code != HTTPStatus.NOT_FOUND:  # A test may delete its own server.
             raise
@@ -154,20 +180,21 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 @pytest.fixture
-def refjs_server() -> Iterator[InProcessServer]:
+def refjs_server(request: pytest.FixtureRequest) -> Iterator[InProcessServer]:
     """Provide a new, empty JetStream server at ``refjs_server.url``."""
     with _explain_missing_dependency("refjs_server"):
         from refjs.testing.inprocess import InProcessServer  # noqa: PLC0415 - imported on first use
-    with InProcessServer() as server:
+    with InProcessServer(release=_read_release(request)) as server:
         yield server
+        _note_for_summary(request, server.control)
 
 
 @pytest.fixture
-def virtual_server() -> VirtualServer:
+def virtual_server(request: pytest.FixtureRequest) -> VirtualServer:
     """Provide a server that runs in virtual time.
 
     ``connect()`` returns an in-memory client, and ``advance("30s")`` moves the clock forward.
     """
     from refjs.testing.virtual import VirtualServer  # noqa: PLC0415 - imported on first use
 
-    return VirtualServer()
+    return VirtualServer(release=_read_release(request))

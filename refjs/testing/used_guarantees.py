@@ -1,4 +1,4 @@
-"""The key under which both pytest plugins collect the guarantees of refjs that tests have relied on."""
+"""The keys under which both pytest plugins collect what the summary says about the servers that tests used."""
 
 from __future__ import annotations
 
@@ -10,3 +10,5 @@ if TYPE_CHECKING:
     from refjs.core.types.guarantee import Guarantee
 
 USED_GUARANTEES: Final = pytest.StashKey[set["Guarantee"]]()
+KNOWN_BUGS: Final = pytest.StashKey[dict[str, set[str]]]()
+"""The bugs that concern the streams of the tests, by release."""

@@ -6,6 +6,7 @@ Timers fire in deadline order, no matter how far the clock is advanced in one ca
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Final, final
 
@@ -20,6 +21,7 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import ConnId, Nanos
 from refjs.support.driver import EPOCH, Driver
 from refjs.support.durations import Duration, nanoseconds
+from refjs.support.release_names import build_api_profile
 
 __all__ = ["EPOCH", "VirtualClient", "VirtualServer"]
 
@@ -66,7 +68,10 @@ class VirtualClient:
 
 @final
 class VirtualServer(Driver[Broker, VirtualClient]):
-    """A broker that runs in virtual time. ``now`` is the start time, and ``disk`` can be used to inject faults."""
+    """A broker that runs in virtual time. ``now`` is the start time, and ``disk`` can be used to inject faults.
+
+    ``release`` gives it the protocol and the API of an older nats-server.
+    """
 
     def __init__(  # noqa: PLR0913 - one argument per injectable dependency
         self,
@@ -78,8 +83,10 @@ class VirtualServer(Driver[Broker, VirtualClient]):
         keys: Keyring | None = None,
         crypto: Crypto | None = None,
         outside: ExternalServices | None = None,
+        release: str = "",
     ) -> None:
         options, disk = BrokerOptions() if options is None else options, MemoryDisk() if disk is None else disk
+        options = replace(options, profile=build_api_profile(release)) if release else options
         self._new_broker = partial(Broker, options, disk=disk, keys=keys, crypto=crypto, outside=outside)
         self._disk = disk
         self._seed = seed

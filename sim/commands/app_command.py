@@ -17,6 +17,8 @@ from refjs.search.loop import play_each
 from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
 from refjs.support.bad_input import BadInputError
+from refjs.support.known_bugs import describe_known_bugs
+from refjs.support.release_names import REFJS, describe_release
 from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.wording import format_count
 from sim.app.timeline import timeline
@@ -24,14 +26,14 @@ from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.commands.verdict_table import format_result_json, judge_failure
 from sim.limits import INT64_MAX
-from sim.scenarios.application import list_disabled_guarantees, parse_setup
+from sim.scenarios.application import parse_setup
 from sim.scenarios.scenario import Run
 from sim.search.applications import Application, Observations, load_and_play_seed, load_application_once
 from sim.search.workers import open_workers
 from sim.world.setup import Setup
 
 _SEEDS: Final = 100
-_ONLY_WITH_EXEC: Final = ("kill", "timeout", "plan", "level", "port", "fail_fast")
+_ONLY_WITH_EXEC: Final = ("kill", "timeout", "plan", "level", "port", "fail_fast", "config", "snapshot")
 
 
 def run_app(args: Namespace) -> int:
@@ -50,7 +52,7 @@ def run_app(args: Namespace) -> int:
     setup, seeds = parse_setup(args.release, args.without), range(args.seed, args.seed + (args.seeds or INT64_MAX))
     if args.exec is None:
         return _simulate_application(args, setup, seeds)
-    return int(args.search_command(args, list_disabled_guarantees(setup), seeds))
+    return int(args.search_command(args, setup.without, seeds))
 
 
 def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
@@ -75,7 +77,7 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
                 seen.shrink_failure(scenario, failing)
         verdict = search.conclude(_judge_search(seen), format_count(seen.passed, "seed"))
         if seen.failure is None:
-            _print_search_without_failure(args, verdict, seen)
+            _print_search_without_failure(args, verdict, setup.release, seen)
         else:
             _report_failure(args, verdict, setup, *seen.failure)
     return verdict.code
@@ -116,8 +118,10 @@ def _report_failure(args: Namespace, verdict: Verdict, setup: Setup, seed: int, 
     }
     again += [str(word) for option in options.items() if option[1] for word in option]
     again += [f"--args={args.args}"] if setup.arguments else []
-    if without := list_disabled_guarantees(setup):
-        lines.append(f"These guarantees were off, as on nats-server: {', '.join(without)}.")
+    if setup.release != REFJS:
+        lines.append(f"The servers behaved like {describe_release(setup.release)}.")
+    elif setup.without:
+        lines.append(f"These guarantees were off, as on nats-server: {', '.join(setup.without)}.")
     lines += [] if args.verbose else [f"To see every event: {shlex.join(again)}"]
     verdict.print_headline()
     console = make_console(soft_wrap=True)
@@ -125,15 +129,17 @@ def _report_failure(args: Namespace, verdict: Verdict, setup: Setup, seed: int, 
         console.print(Text(escape_control_chars(line)))
 
 
-def _print_search_without_failure(args: Namespace, verdict: Verdict, seen: Observations) -> None:
+def _print_search_without_failure(args: Namespace, verdict: Verdict, release: str, seen: Observations) -> None:
     used = sorted(seen.used_guarantees)
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
+        optional["known_bugs"] = list(seen.known_bugs)
         more = {name: value for name, value in optional.items() if value}
-        print(json.dumps(verdict.as_json() | {"seeds": seen.passed} | more))
+        print(json.dumps(verdict.as_json() | {"seeds": seen.passed, "release": release} | more))
         return
     verdict.print_headline()
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
-    for line in [*describe_remarks(seen.remarks), *describe_used_guarantees(used)]:
+    bugs = describe_known_bugs(release, seen.known_bugs)
+    for line in [*describe_remarks(seen.remarks), *describe_used_guarantees(used), *bugs]:
         print(escape_control_chars(line))

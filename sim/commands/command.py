@@ -116,7 +116,7 @@ def _add_app_command(commands: SubParsers) -> None:
         Exit.INCONCLUSIVE: "inconclusive: most seeds ended early, no fault happened, or a failure did not recur",
         Exit.INTERRUPTED: "interrupted; the output has what was found so far",
     }
-    examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...' --level mild"]
+    examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...'"]
     does = "run your own application under faults"
     about = "A Python search stops at the first failure. With --exec, all seeds run. Failures are shrunk."
     parser = add_command(commands, "app", does, about=about, examples=examples, exit_codes=_ALWAYS | codes)
@@ -128,8 +128,8 @@ def _add_app_command(commands: SubParsers) -> None:
         search, "the number of seeds (default: 100, or unlimited with --budget)", most=SEEDS_MAX
     )
     vocabulary.add_seed_option(search, "the first seed", default=0)
-    _add_release_option(search)
-    which = f"switch off a guarantee that only refjs gives; can be repeated: {', '.join(Guarantee)}"
+    _add_release_option(search, f"the server to test against (default: {NEWEST})")
+    which = f"test against refjs, but without this guarantee; can be repeated: {', '.join(Guarantee)}"
     search.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
     seconds = make_count_parser(86_400)
     how = "end a service that never returns after this time, which is simulated unless you use --exec"
@@ -162,11 +162,13 @@ def _add_exec_options(parser: ArgumentParser) -> None:
     add = parser.add_argument_group("any language", how).add_argument
     add("--exec", metavar="COMMAND", help="a shell command that connects to NATS_URL and exits with 0")
     how = (
-        "mild: only faults that a client library absorbs, which suits an existing test suite; moderate: faults that"
-        " need retries and idempotence, but none in set-up or clean-up; severe: API requests too (default)"
+        "mild: only faults that a client library absorbs, which suits an existing test suite (default);"
+        " moderate: faults that need retries and idempotence, but none in set-up or clean-up; severe: API requests too"
     )
     add("--level", choices=("mild", "moderate", "severe"), help=how)
     add("--port", type=make_count_parser(65_535), help="the first server's port, for a command with a fixed address")
+    add("--config", type=Path, metavar="FILE", help="a configuration file with accounts, users and limits")
+    add("--snapshot", type=Path, metavar="FILE", help="start each run with the data that `refjs ctl save` has written")
     add("--fail-fast", action="store_true", help="stop at the first seed that fails")
     add("--kill", action="store_true", help="allow faults that kill the command with SIGKILL and start it again")
     how = (

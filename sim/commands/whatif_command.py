@@ -34,7 +34,7 @@ def run_whatif(args: Namespace) -> int:
     }
     load = Load(**{name: value for name, value in given.items() if value})
     layout = Layout(zone_latency_ms=args.zone_latency, region_latency_ms=args.region_latency)
-    streams = read_stream_settings(args.files, args.servers, SiteOptions(args.site or (), layout))
+    streams = read_stream_settings(args.files, args.servers, SiteOptions(args.site or (), layout), release)
     failures = _look_up_failures_by_name(args.failure, streams[0][0].layout)
     if args.plans:
         args.plans.mkdir(parents=True, exist_ok=True)

@@ -34,7 +34,6 @@ from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.raft.messages import Snapshot
 from refjs.core.raft.state import Role
 from refjs.core.replica.replica import Replica
-from refjs.core.types.config import StorageKind
 from refjs.core.types.units import Nanos, ServerId
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.replica_audit import Auditor, Store
@@ -72,7 +71,6 @@ class Surroundings(Protocol):
     names: list[ServerId]
     tenants: Tenants | None
     routes_end: bool
-    restarts_like_nats_server: bool
 
     def list_routes(self) -> list[str]:
         """Return the servers to which a starting server is configured to have routes."""
@@ -235,13 +233,9 @@ class Member(Machine[MemberEvent]):
         self._route_port.close(silently=power or not closes_routes)
         if self.node is not None:
             self._record_emptied_streams(self.node)
-            for group, state in (
-                _list_intact_state_machines(self.node) if self._cluster.restarts_like_nats_server else []
-            ):
-                if isinstance(state, Replica) and state.stream.config.storage is StorageKind.MEMORY:
-                    self.server.disk.discard(f"{group.name}/")
             for prefix in [] if self.weakening is None else self.weakening.record_stop(self.node.broker):
                 self.server.disk.discard(prefix)
+                self._forget_log(prefix.removesuffix("/"))
             self.node.end()
         self.node = None
         self._followed = 0
@@ -250,12 +244,16 @@ class Member(Machine[MemberEvent]):
     def _record_emptied_streams(self, node: Node) -> None:
         """Record each memory stream that will restart empty. A power cut can interrupt its move to or from the disk."""
         for group in node.groups():
-            files, seen = group.memory_files, self._seen.get(group.name)
+            files = group.memory_files
             if files is not None and (files.is_in_memory or group.name in self._only_copies):
                 self._cluster.history.mark(Mark.EMPTIED, self.server.name, group=group.name)
-                self._cluster.auditor.forget_group(group.name)
-                if seen is not None:
-                    self._cluster.observer.forget_log(seen)
+                self._forget_log(group.name)
+
+    def _forget_log(self, group: str) -> None:
+        """Tell the Raft checkers that this server keeps a group's log only in memory, so losing it breaks no rule."""
+        self._cluster.auditor.forget_group(group)
+        if (seen := self._seen.get(group)) is not None:
+            self._cluster.observer.forget_log(seen)
 
     def check_state_and_leaks(self) -> None:
         """Compare a running node's state with that of the other replicas, and check the node for leaks."""
@@ -304,7 +302,7 @@ class Member(Machine[MemberEvent]):
             self._report_left_groups(groups)
         self._report_to_observers(node, groups)
         self.judge.start_models(node.broker)
-        if cluster.restarts_like_nats_server:
+        if cluster.profiles[self.server.name].opens_streams_at_start:
             _compact_meta_log(node)
         self._audit_in -= 1
         if self._audit_in == 0 and not self.server.disk.full:

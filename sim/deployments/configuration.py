@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final, final
 
 from refjs.conf.core_options import build_broker_options
@@ -19,6 +20,7 @@ from refjs.core.engine.events import SecurityChanged
 from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import MILLISECOND
+from refjs.support.release_names import build_api_profile
 from sim.deployments.keys import Keys
 from sim.deployments.leaf_port import PORT
 from sim.deployments.small_sizes import build_sizes, build_turn_limits
@@ -38,6 +40,9 @@ class Configuration:
 
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
+        self.release = setup.release
+        self.has_api_of_release = False
+        """Whether the server lacks the features of newer releases. The plans of most scenarios need all features."""
         self.defers_fsync = False
         self.server = ServerSettings()
         self.keys = Keys()
@@ -75,6 +80,7 @@ class Configuration:
             security=SecurityConfig() if self.account is None else _build_security_config(self.account),
             cluster=ClusterConfig(cluster) if cluster else None,
             js=js,
+            release=self.release if self.has_api_of_release else "",
         )
 
     def build_broker_options(self, configured: ServerOptions) -> BrokerOptions:
@@ -83,6 +89,8 @@ class Configuration:
         options.turn, options.sizes = build_turn_limits(small), build_sizes(small)
         if self._setup.leaf_nodes:
             options.leaf = LeafOptions(port=PORT)
+        # The API level decides whether a mirror or source can copy from a work queue without losses (CON-SRC-001).
+        options.profile = replace(options.profile, api_level=build_api_profile(self.release).api_level)
         if self.trace_settings is not None:
             options.security, options.bounds = self.trace_settings.security, self.trace_settings.bounds
         return options

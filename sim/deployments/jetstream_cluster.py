@@ -88,11 +88,6 @@ class JetStreamCluster(Served):
         profile = profile if rules is None else replace(profile, rules=rules)
         self.profiles = ServerProfiles(setup, profile)
         self.consumer_leaders = ConsumerLeaders(world, network)
-        self.restarts_like_nats_server = False
-        """Whether a restarted server has lost its memory streams, and opens its streams before it finds a meta leader.
-
-        This is not part of a release profile, because the Raft checkers would report the lost logs as violations.
-        """
         self._compact_every = setup.snapshot_entries or compact_every
         self.names = [ServerId(name) for name in setup.server_names]
         """The names of the cluster's initial members."""
@@ -147,8 +142,9 @@ class JetStreamCluster(Served):
         return max(leading)[1] if leading else None
 
     def weaken(self, server: str, weakening: Weakening) -> None:
-        """Switch guarantees of a server off, before it starts."""
+        """Prepare a server for an application: it loses guarantees, and has only the API of its release."""
         self._machines[server].chosen_weakening = weakening
+        self._machines[server].configuration.has_api_of_release = True
 
     def step_down(self) -> None:
         """Send an API request that asks the stream's leader to step down."""
@@ -253,6 +249,7 @@ class JetStreamCluster(Served):
     def reinstall(self, server: str, release: str) -> None:
         """Make a server emulate a different server release."""
         self.profiles.install(self._machines[server].server.disk, release)
+        self._machines[server].configuration.release = release
 
     def observe(self) -> None:
         """Record and audit the final state of every running server."""

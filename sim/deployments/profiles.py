@@ -93,8 +93,10 @@ class Profile:
     """Whether each replicated consumer has a leader of its own (NRG D12, ``sim.deployments.consumer_leaders``)."""
     resumes_copying_slowly: bool = False
     """Whether a mirror or source needs 10 s to a few minutes to replace a lost consumer (NRG D17)."""
+    opens_streams_at_start: bool = False
+    """Whether a restarted server opens its streams before it has found a meta leader."""
     without: tuple[Guarantee, ...] = ()
-    """The guarantees of availability that the servers lack in every run. An application's servers lack more."""
+    """The guarantees that the servers lack in every run. An application's servers lack more."""
     contested: bool = False
     """Whether election timeouts are nearly identical, so that elections have several candidates."""
     known_bugs: frozenset[KnownBug] = frozenset()
@@ -179,7 +181,9 @@ def build_profile(release: str) -> Profile:
         trusts_open_routes=True,
         has_consumer_groups=True,
         resumes_copying_slowly=True,
+        opens_streams_at_start=True,
         without=(
+            Guarantee.DURABLE_MEMORY,
             *_SLOW_FAILOVER,
             *(() if _IGNORES_RETRIES_IN_FLIGHT.includes(release) else [Guarantee.EXACT_CONFLICTS]),
         ),

@@ -254,6 +254,7 @@ class StandaloneServer(Served):
         """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""
         assert server == self._server.name
         self._machine.profiles.install(self._server.disk, release)
+        self._machine.configuration.release = release
 
     def observe(self) -> None:
         """Record the server's final state, and check its invariants."""

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.support.durations import Duration, nanoseconds
+from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, REFJS
 from refjs.support.validation_errors import format_validation_error
 from sim.analysis.figures import measure
@@ -411,5 +412,14 @@ def _move_action(action: Action, origin: int, duration: int, seed: int) -> Actio
     return replace(action, at_ms=at)
 
 
-def _list_known_bugs(_plan: Plan) -> tuple[str, ...]:
-    return ()
+def _list_known_bugs(plan: Plan) -> tuple[str, ...]:
+    usage, actions = StreamUsage(), plan.clients or ()
+    for each in (action for action in actions if isinstance(action, AddStream)):
+        origins = {
+            "mirror": each.mirror and {"name": each.mirror},
+            "sources": [{"name": name} for name in each.sources],
+        }
+        consumers = [one.config for one in actions if isinstance(one, AddConsumer) and one.stream == each.stream]
+        config = {"name": each.stream, "num_replicas": each.replicas, **origins, **each.config}
+        usage.add_stream(config, [{"ack_policy": "explicit", **one} for one in consumers])
+    return tuple(usage.list_known_bugs((plan.setup or Setup()).release or REFJS))

@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cache, partial
-from typing import Final
+from typing import Final, final
 
 from msgspec.structs import replace
 
 from refjs.core.cluster.weakening import Weakening
+from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from refjs.observation.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
 from refjs.support.bad_input import BadInputError
-from refjs.support.release_names import NEWEST, REFJS
+from refjs.support.known_bugs import StreamUsage
+from refjs.support.release_names import NEWEST, REFJS, choose_tested_release, list_missing_guarantees
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
 from sim.deployments.jetstream_cluster import JetStreamCluster
@@ -38,17 +40,34 @@ _WRITES: Final = {"publishes": 4, "acknowledges": 3, "naks": 1, "terminates": 1}
 """The first word of each event that changes a stream or a consumer, and its weight when a moment is chosen."""
 
 
+@final
+class _Noticed:
+    """What the servers of the current run have noticed about the application."""
+
+    def __init__(self) -> None:
+        self.used: set[Guarantee] = set()
+        self.usage = StreamUsage()
+
+    def add_replica(self, host: StreamHost) -> None:
+        self.usage.add_replica(host)
+
+
 def build_application_scenario(name: str, load: Callable[[], Main], file: str, setup: Setup | None = None) -> Scenario:
-    """Return the scenario for the application that ``load`` returns. ``load`` is called once for each run."""
-    used: set[Guarantee] = set()
+    """Return the scenario for the application that ``load`` returns. ``load`` is called once for each run.
+
+    Without ``setup``, the servers behave like the newest nats-server.
+    """
+    noticed = _Noticed()
     healthy: dict[tuple[int, str], list[Conduct]] = {}  # the last run without faults, by its seed and setup
 
     @contextmanager
     def host(world: World, history: History, cluster: Cluster, plan: Plan) -> Iterator[None]:
         assert isinstance(cluster, JetStreamCluster)
-        used.clear()
+        noticed.used.clear()
+        noticed.usage = StreamUsage()
         app, key = AppHost(load, file, world, cluster), (world.seed, repr(plan.setup))
-        ran = replace(app.run_application(plan), used_guarantees=tuple(sorted(used)))
+        ran = replace(app.run_application(plan), used_guarantees=tuple(sorted(noticed.used)))
+        ran = replace(ran, known_bugs=tuple(noticed.usage.list_known_bugs((plan.setup or Setup()).release or REFJS)))
         limit = (plan.setup or Setup()).stall_after_ms * MILLISECOND or STALL_AFTER
         if not plan.faults and not plan.clients:
             healthy.clear()
@@ -73,45 +92,52 @@ def build_application_scenario(name: str, load: Callable[[], Main], file: str, s
         return _generate_plan(rng, servers, _choose_event_times(rng, ran.events), ran.services)
 
     question = "The application runs while servers fail. Do its assertions hold?"
-    deploy = partial(_deploy_cluster, used)
-    scenario = Scenario(name, question, deploy, plan, (), setup or Setup(), (), guest=host, rehearsal=rehearse)
+    deploy, setup = partial(_deploy_cluster, noticed), setup or Setup(release=NEWEST)
+    scenario = Scenario(name, question, deploy, plan, (), setup, (), guest=host, rehearsal=rehearse)
     return scenario
 
 
-def parse_setup(release: str | None, without: Iterable[object]) -> Setup:
+def parse_setup(release: object, without: Iterable[object]) -> Setup:
     """Return the setup for a release's name and the names of guarantees, which may be separated by commas."""
     names = [name.strip() for each in without for name in str(each).split(",")]
     for name in set(names) - set(Guarantee):
         raise BadInputError(f"there is no guarantee {name!r}; use one of {', '.join(Guarantee)}")
+    lacks = tuple(map(Guarantee, names))
     try:
-        return Setup(release=release or "", without=tuple(map(Guarantee, names)))
+        return Setup(release=choose_tested_release(release, lacks), without=lacks)
     except ValueError as error:
         raise BadInputError(str(error)) from None
 
 
 def list_disabled_guarantees(setup: Setup) -> tuple[Guarantee, ...]:
-    """Return the guarantees that an application does not get. No release of nats-server gives any of them."""
-    return setup.without if setup.release in ("", REFJS) else tuple(Guarantee)
+    """Return the guarantees that an application does not get. A stored plan without a release ran on refjs."""
+    return list_missing_guarantees(setup.release or REFJS, setup.without)
 
 
 def _deploy_cluster(
-    used: set[Guarantee], world: World, network: Network, history: History, setup: Setup, _actions: tuple[Action, ...]
+    noticed: _Noticed, world: World, network: Network, history: History, setup: Setup, _actions: tuple[Action, ...]
 ) -> Cluster:
-    without = list_disabled_guarantees(setup)
-    profile = build_profile(NEWEST) if Guarantee.SYNCED_ACKS in without else SAFE
+    profile = SAFE
+    if setup.release in ("", REFJS) and Guarantee.SYNCED_ACKS in setup.without:
+        setup, profile = replace(setup, release=""), build_profile(NEWEST)
     cluster = JetStreamCluster(world, network, history, setup, (), profile=profile)
-    weaken_servers(world, cluster, without, used)
+    weaken_servers(world, cluster, list_disabled_guarantees(setup), noticed.used, noticed.add_replica)
     return cluster
 
 
 def weaken_servers(
-    world: World, cluster: JetStreamCluster, without: tuple[Guarantee, ...], used: set[Guarantee]
+    world: World,
+    cluster: JetStreamCluster,
+    without: tuple[Guarantee, ...],
+    used: set[Guarantee],
+    note_stream: Callable[[StreamHost], None] | None = None,
 ) -> None:
     """Switch guarantees off before the servers start. ``used`` collects those whose absence had an effect."""
     hosts = {each.name: each for each in cluster.hosts}
     for name in hosts:
         weakening = Weakening(without, used, world.stream(f"weakening {name}"))
         weakening.is_paused = lambda peer: peer in hosts and hosts[peer].life is ProcessState.PAUSED
+        weakening.note_stream = note_stream
         cluster.weaken(name, weakening)
 
 

@@ -86,7 +86,8 @@ def play(finding: Finding, profile: Profile) -> Run:
 
 def scenario_for_published_bug(finding: Finding, profile: Profile) -> Scenario:
     """Return a scenario that runs a published bug's plan on servers that imitate the release in ``profile``."""
-    profile = replace(profile, compact_every=finding.compact_every, room=finding.room)
+    # Opening streams at the start is imitated with a snapshot of the metadata, and a plan times its snapshots itself.
+    profile = replace(profile, compact_every=finding.compact_every, room=finding.room, opens_streams_at_start=False)
     whole = partial(JetStreamCluster, profile=profile, compact_every=finding.compact_every)
     return Scenario(
         name=f"{ROOM}{finding.name}",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from refjs.support.release_names import REFJS
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.standalone_server import StandaloneServer
 from sim.histories.history import History
@@ -28,6 +27,5 @@ def _deploy_servers(
         server.is_monitored = False
         return server
     cluster = JetStreamCluster(world, network, history, setup, actions)
-    cluster.restarts_like_nats_server = setup.release not in ("", REFJS)
     cluster.is_monitored = False
     return cluster

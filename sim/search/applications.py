@@ -48,6 +48,8 @@ class Observations:
     """What a search has seen so far."""
 
     used_guarantees: set[Guarantee] = field(default_factory=set)
+    known_bugs: dict[str, None] = field(default_factory=dict)
+    """An ordered set."""
     remarks: dict[str, list[int]] = field(default_factory=dict)
     """The seeds in which each suspicious thing happened."""
     passed: int = 0
@@ -62,6 +64,7 @@ class Observations:
                 return played.failing
             for ran in played.ran:
                 self.used_guarantees.update(ran.used_guarantees)
+                self.known_bugs |= dict.fromkeys(ran.known_bugs)
                 if ran.detail:
                     remark = f"main raised {ran.detail}" if played.ended_early else ran.detail
                     self.remarks.setdefault(remark, []).append(played.seed)

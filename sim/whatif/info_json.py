@@ -77,6 +77,7 @@ class StreamFile:
     warnings: tuple[str, ...]
     holders: tuple[str, ...]
     """The names of the servers that have the replicas, or nothing if the info does not show all of them."""
+    config: dict[str, object]
 
 
 @final
@@ -90,6 +91,7 @@ class ConsumerFile:
     replicas: int
     in_memory: bool
     ignored: tuple[str, ...]
+    config: dict[str, object]
 
 
 def parse_stream_or_consumer_info(text: str, path: str) -> StreamFile | ConsumerFile | None:
@@ -138,7 +140,7 @@ def _parse_stream_info(info: _Info, path: str) -> StreamFile:
     names = sorted({cluster.leader, *(peer.name for peer in cluster.replicas or ())} - {""})
     holders = tuple(names) if len(names) == settings.num_replicas else ()
     ignored = _find_ignored_settings(info.config, "name", *STREAM_FIELDS)
-    return StreamFile(path, settings, is_clustered, ignored, tuple(warnings), holders)
+    return StreamFile(path, settings, is_clustered, ignored, tuple(warnings), holders, info.config)
 
 
 def _average_message_rate(state: _State) -> float | None:
@@ -168,7 +170,7 @@ def _parse_consumer_info(info: _Info, path: str) -> ConsumerFile:
         raise BadSettingsError(f"`backoff` in {path} has {entries:,} entries; the limit is {_BACKOFF_MAX:,}")
     replicas = msgspec.convert(config.get("num_replicas") or 0, int) or (0 if config.get("durable_name") else 1)
     ignored = _find_ignored_settings(config, "name", "durable_name", "deliver_subject", *CONSUMER_FIELDS)
-    return ConsumerFile(path, info.stream_name, consumer, replicas, bool(config.get("mem_storage")), ignored)
+    return ConsumerFile(path, info.stream_name, consumer, replicas, bool(config.get("mem_storage")), ignored, config)
 
 
 def _find_ignored_settings(config: dict[str, object], *used: str) -> tuple[str, ...]:

@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.support.input_files import FileTooLargeError, read_text_file
+from refjs.support.known_bugs import list_known_bugs
+from refjs.support.release_names import NEWEST, describe_release
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count
 from sim.whatif.failures import consumer_config
@@ -43,11 +45,12 @@ NO_STREAM_INFO: Final = "assumed, because no stream info was given"
 
 
 def read_stream_settings(
-    paths: Iterable[Path], servers: int | None = None, sites: SiteOptions = _NO_SITES
+    paths: Iterable[Path], servers: int | None = None, sites: SiteOptions = _NO_SITES, release: str = NEWEST
 ) -> list[tuple[Settings, Provenance]]:
     """Return the settings of each stream in the files, or of a default stream if the files describe none.
 
-    ``servers`` overrides the cluster size that the files suggest. Raises ``BadSettingsError`` for unusable input.
+    ``servers`` overrides the cluster size that the files suggest. The warnings name the known bugs of ``release`` that
+    concern a stream. Raises ``BadSettingsError`` for unusable input.
     """
     files = [_read_input_file(path) for path in dict.fromkeys(paths)]
     configs = [file for file in files if isinstance(file, ServerFile)]
@@ -59,14 +62,15 @@ def read_stream_settings(
                 f"{file.path} describes a consumer of {escape_control_chars(file.stream)}; also pass the output of "
                 "`nats stream info --json` for that stream"
             )
-    if not streams:
-        return [_combine_settings(configs, None, [], servers, sites)]
-    return [
-        _combine_settings(
-            configs, stream, [file for file in consumers if file.stream == stream.settings.stream], servers, sites
-        )
-        for stream in streams
-    ]
+    found: list[tuple[Settings, Provenance]] = []
+    chosen: list[StreamFile | None] = [*streams] or [None]
+    for stream in chosen:
+        own = [file for file in consumers if stream and file.stream == stream.settings.stream]
+        settings, notes = _combine_settings(configs, stream, own, servers, sites)
+        bugs = list_known_bugs(release, [(stream.config if stream else settings, [file.config for file in own])])
+        notes.warnings += [f"The model may not show this bug of {describe_release(release)}: {bug}" for bug in bugs]
+        found.append((settings, notes))
+    return found
 
 
 def _read_input_file(path: Path) -> ServerFile | StreamFile | ConsumerFile:

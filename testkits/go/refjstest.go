@@ -79,6 +79,7 @@ var findHub = sync.OnceValues(func() (*url.URL, error) {
 })
 
 // New creates a test server with the fields of the operation "create", and deletes it when the test ends.
+// The server behaves like the newest nats-server, unless the field "release" names another release or "refjs".
 // If the test has failed, the server's explanation is logged first.
 func New(t testing.TB, options ...Fields) *Server {
 	t.Helper()
@@ -105,7 +106,11 @@ func New(t testing.TB, options ...Fields) *Server {
 				return
 			}
 		}
-		server.Try("delete")
+		reply, _ := server.Try("delete")
+		notes, _ := reply["notes"].([]any)
+		for _, line := range notes {
+			t.Log(line)
+		}
 	})
 	return server
 }

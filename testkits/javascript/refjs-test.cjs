@@ -106,7 +106,9 @@ class TestServer {
   /** Closes the connections, and deletes the test server unless it is kept. */
   async close() {
     await Promise.allSettled(this.#connections.map((connection) => connection.close()));
-    if (!this.#isKept) await this.call("delete").catch(() => {}); // A test may delete its own server.
+    if (this.#isKept) return;
+    const reply = await this.call("delete").catch(() => {}); // A test may delete its own server.
+    if (reply?.notes?.length) console.warn(reply.notes.join("\n"));
   }
 }
 

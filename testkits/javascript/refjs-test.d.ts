@@ -7,7 +7,7 @@ export declare class TestServer {
   url: string;
   /** The URL of each server in a cluster. */
   urls: string[];
-  /** Creates a test server with the fields of the operation `create`. */
+  /** Creates a test server with the fields of the operation `create`. `release` defaults to the newest nats-server. */
   static create(options?: Fields): Promise<TestServer>;
   /** Performs a control operation. */
   call(operation: string, fields?: Fields): Promise<Fields>;

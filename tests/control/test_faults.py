@@ -225,7 +225,8 @@ async def test_fault_without_a_pub_ack_stores_the_message_by_its_action(
     ("fault", "settings", "kept"),
     [
         ("kill", {"without": ["synced-acks"]}, 2),
-        ("power_failure", {}, 2),
+        ("power_failure", {"release": "refjs"}, 2),
+        ("power_failure", {}, 1),
         ("power_failure", {"without": ["synced-acks"]}, 1),
         ("power_failure", {"without": ["synced-acks"], "sync_always": True}, 2),
     ],
@@ -288,7 +289,7 @@ async def test_disk_at_its_capacity_rejects_publishes_until_healed(refjs_async: 
 
 @pytest.mark.parametrize(
     ("options", "slowness"),
-    [({}, {"write": "1s"}), ({"sync_always": True}, {"sync": "1s"}), ({"size": 3}, {"sync": "1s"})],
+    [({}, {"write": "1s"}), ({"sync_always": True}, {"sync": "1s"}), ({"size": 3, "release": "refjs"}, {"sync": "1s"})],
 )
 @coroutine
 async def test_a_slow_disk_delays_acks(refjs_hub: Control, options: dict[str, Any], slowness: dict[str, str]) -> None:
@@ -321,6 +322,7 @@ async def test_a_cluster_survives_the_loss_of_its_leader(refjs_async: AsyncContr
 
 
 @cluster
+@pytest.mark.refjs(release="refjs")
 @coroutine
 async def test_waiting_pull_moves_to_the_next_leader_after_a_kill(refjs_async: AsyncControl) -> None:
     """The cluster's time lags behind the test clock, which must not make the request wait too long for a leader."""

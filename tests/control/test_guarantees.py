@@ -1,4 +1,4 @@
-"""Each guarantee of refjs holds by default, is reported when it was used, and can be switched off."""
+"""A test server has the guarantees of refjs only on request. Each is reported when it was used, and can be off."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from nats.errors import NoRespondersError
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
-from refjs.control import AsyncControl, Control
+from refjs.control import AsyncControl, Control, ControlError, LocalHub
 from refjs.core.types.guarantee import Guarantee
 from tests.control.helpers import PATIENCE, Shop, coroutine
 
@@ -120,12 +120,34 @@ PROBES: dict[Guarantee, Callable[[AsyncControl], Awaitable[bool]]] = {
 }
 
 
-@pytest.mark.parametrize("switch", ["default", "without", "profile"])
+@pytest.mark.parametrize("switch", ["refjs", "without", "default"])
 @pytest.mark.parametrize("guarantee", Guarantee)
 @coroutine
 async def test_guarantee_holds_unless_it_is_switched_off(refjs_hub: Control, guarantee: Guarantee, switch: str) -> None:
     """``status`` names a guarantee only if it has held."""
-    fields = {"default": {}, "without": {"without": guarantee}, "profile": {"profile": "nats-2.15"}}[switch]
+    fields = {"refjs": {"release": "refjs"}, "without": {"without": guarantee}, "default": {}}[switch]
     async with await refjs_hub.aio.create(size=3, frozen=True, seed=1, **fields) as server:
-        assert await PROBES[guarantee](server) == (switch == "default")
-        assert (guarantee in (await server.status())["used_guarantees"]) == (switch == "default")
+        assert await PROBES[guarantee](server) == (switch == "refjs")
+        assert (guarantee in (await server.status())["used_guarantees"]) == (switch == "refjs")
+
+
+@coroutine
+async def test_old_release_has_its_own_api_and_names_its_bugs(refjs_hub: Control) -> None:
+    """2.10 ignores a setting that it does not know. A bug is still named after its stream has been deleted."""
+    async with await refjs_hub.aio.create(release="2.10.29") as server:
+        shop = await Shop.open(server, allow_msg_ttl=True, retention="interest")
+        assert not (await shop.js.stream_info("ORDERS")).config.allow_msg_ttl
+        await shop.js.delete_stream("ORDERS")
+        status = await server.status()
+
+    assert (status["release"], shop.nc.connected_server_version.patch) == ("2.10.29", 29)
+    assert any("STR-RET-005/3" in each for each in status["known_bugs"])
+
+
+def test_release_of_the_hub_is_the_default_of_its_servers() -> None:
+    """A request can choose another one, also with the field name of 0.5.0."""
+    with LocalHub(release="2.12") as hub:
+        requests = [{}, {"release": "refjs"}, {"profile": "nats-2.15"}, {"without": "fresh-reads"}]
+        assert [hub.call("create", **each)["release"] for each in requests] == ["2.12.8", "refjs", "2.15.4", "refjs"]
+        with pytest.raises(ControlError, match="release must be a string with a nats-server release"):
+            hub.create(release=2.1)

@@ -41,6 +41,7 @@ def test_example_tests_start_their_own_server_and_pass(language: str, runs: int)
 def search(language: str, arguments: list[str], seeds: int, folder: Path) -> int:
     command = shlex.join([*build_examples(language)[1], *arguments])
     options = ["--seeds", str(seeds), "--jobs", "4", "--fail-fast", "--json", "--out", str(folder / "plan.yaml")]
+    options += ["--level", "severe"]
     return main(["sim", "app", "--exec", command, *options, *["--kill"] * ("ack_before_work" in arguments)])
 
 

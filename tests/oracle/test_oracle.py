@@ -53,12 +53,12 @@ def test_documented_transcript_matches_the_actual_answers() -> None:
 
 
 def test_docs_list_every_operation_and_its_fields() -> None:
-    """The table in the documentation lists each op with its fields."""
+    """The table in the documentation lists each op with its fields. ``as`` is the former name of ``release``."""
     reported = dict(re.findall(r"^\| `(\w+)` \| (.*?) \|", PAGE, re.MULTILINE))
     words = {"bytes": _SENT, "headers": ("headers", "header_block")}
     for op, members in OPS.items():
         found = re.findall(r"\w+", reported[op])
-        assert {name for word in found for name in words.get(word, (word,))} == set(members), op
+        assert {name for word in found for name in words.get(word, (word,))} == set(members) - {"as"}, op
     assert set(_SENT) < set(_MESSAGE)
 
 
@@ -111,7 +111,7 @@ def test_docs_list_every_operation_and_its_fields() -> None:
         ),
         (b'{"op":"wait","time":-1}', '"time" must be a duration such as "300ms" or a number of nanoseconds, not -1.'),
         (b'{"op":"wait","time":99999999999999999999}', "The server clock cannot go beyond the year 2116."),
-        (b'{"op":"new","as":"1.0"}', "There is no profile for release '1.0': known are 2.10.25 to "),
+        (b'{"op":"new","release":"1.0"}', "There is no release '1.0'; use a nats-server release from 2.10 on"),
     ],
 )
 def test_invalid_request_gets_an_error_and_changes_nothing(line: bytes, complaint: str) -> None:
@@ -275,8 +275,8 @@ def test_ctrl_c_exits_without_a_traceback() -> None:
 
 
 def test_unknown_release_is_rejected() -> None:
-    """The command rejects a release that has no profile with a one-line error."""
-    with running("--release", "3.0.0") as process:
+    """The command rejects a release before 2.10 with a one-line error."""
+    with running("--release", "2.9") as process:
         _, err = process.communicate()
     assert process.returncode == 2
-    assert err.startswith(b"refjs oracle: there is no profile for release '3.0.0': known are ")
+    assert err.startswith(b"refjs oracle: there is no release '2.9'; use ")

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from refjs.cli.main import main
+from sim import Experiment, Workbench
 from sim.checkers.verdict import Kind
 from sim.deployments.profiles import KnownBug, build_profile
 from sim.faults import PowerFailure, Upgrade
@@ -73,3 +74,35 @@ def test_profile_option_runs_a_scenario_under_another_release(capsys: pytest.Cap
 
     assert codes == [0, 1]
     assert verdicts == ["ok", "safety"]
+
+
+@pytest.mark.parametrize(("release", "copied"), [("2.10.25", 0), ("2.12.8", 0), ("2.15.4", 100), ("refjs", 100)])
+def test_source_loses_a_work_queue_over_a_silent_link_before_2_14(release: str, copied: int) -> None:
+    """The workbench loses what the real releases lose, and names the bug."""
+    hub, edge = Workbench("hub", release=release), Workbench("edge", release=release)
+    link = edge.connect_to(hub)
+    edge.stream("JOBS", "jobs", retention="workqueue")
+    hub.stream("ALL", sources=[{"name": "JOBS", "external": {"api": "$JS.edge.API"}}])
+    hub.advance("5s")
+
+    link.cut(silently=True)
+    for _ in range(100):
+        edge.publish("jobs")
+    hub.advance("10m")
+    link.restore()
+    hub.advance("5m")
+
+    assert (hub.state("ALL").messages, edge.state("JOBS").messages) == (copied, 0)
+    assert any("never copied" in each for each in hub.known_bugs) == (copied == 0)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("release", "loses"), [("2.12.8", True), ("2.15.4", False)])
+def test_simulated_source_loses_a_work_queue_before_2_14(release: str, *, loses: bool) -> None:
+    """The edge is cut off for longer than its connection survives."""
+    experiment = Experiment(servers=1, release=release).leaf_node("shop", latency="30ms")
+    experiment.stream("JOBS", site="shop", retention="workqueue").stream("ALL", sources="JOBS")
+
+    result = experiment.publish(rate=0.2).cut_off("shop", at="10s", lasting="10m").run()
+
+    assert (result.lost > 0, any("never copied" in each for each in result.known_bugs)) == (loses, loses)

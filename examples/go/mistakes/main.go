@@ -1,6 +1,6 @@
 // Five typical mistakes. Each passes on a healthy server. The argument "fixed" selects the corrected version.
 //
-//	go build && refjs sim app --exec './mistakes retry_without_id'
+//	go build && refjs sim app --exec './mistakes retry_without_id' --level severe
 package main
 
 import (

@@ -1,8 +1,8 @@
 """Switches guarantees of one server off, and notices when an application benefits from one that is on.
 
-Only the simulator and the test server use this module. It wraps the core from outside, so that the core's rules have no
-test features. The owner of the server's disk is responsible for ``SYNCED_ACKS``, and deletes the files that
-``record_stop`` names.
+The simulator, test servers and ``refjs serve --release`` use this module. It wraps the core from outside, so that the
+core's rules have no test features. The owner of the server's disk is responsible for ``SYNCED_ACKS``, and deletes the
+files that ``record_stop`` names.
 """
 
 # ruff: noqa: SLF001 - see the module's docstring
@@ -72,6 +72,8 @@ class Weakening:
         """
         self.find_consumer_leader: Callable[[StreamHost, str], ConsumerLeader] | None = None
         """If this is set, a replicated consumer is served only while a leader of its own is reachable."""
+        self.note_stream: Callable[[StreamHost], None] | None = None
+        """Is called with each stream of the server, after streams or consumers may have changed."""
         self._stepped_at: Nanos = 0
         self._used = used
         self._rng = rng
@@ -79,7 +81,7 @@ class Weakening:
         """The only server that nats-server would give each consumer with one replica."""
         self._forgotten_ids: dict[str, dict[bytes, int]] = {}
         """The IDs and sequences of the messages that each group had removed when the server last stopped."""
-        self._lag_timer = Timer(self._end_follower_lag)
+        self._lag_timer = Timer(self.end_follower_lag)
         self._reset_volatile_state()
 
     def _reset_volatile_state(self) -> None:
@@ -91,6 +93,8 @@ class Weakening:
         self._meta_index = 0
         self._sinks: dict[tuple[str, str], tuple[Account, Subscription]] = {}
         """The subscriptions that discard the pull requests for silent leaders, by group and consumer."""
+        self._scanned_at = -1, -1
+        """The number of API requests and streams when a standalone server's streams were last looked at."""
         self._silent: dict[ServerId, tuple[Nanos, Nanos]] = {}
         """The real and the substituted time of the last status of each silent server that still counts as online."""
         self.delayed: list[NodeEffect] = []
@@ -111,7 +115,7 @@ class Weakening:
     def record_stop(self, broker: Broker) -> list[str]:
         """Note what a stopping server forgets, and return the prefixes of the files that it loses."""
         broker.engine.timers.set(self._lag_timer, None)
-        self._lag_timer = Timer(self._end_follower_lag)
+        self._lag_timer = Timer(self.end_follower_lag)
         self._reset_volatile_state()
         streams = {host.assignment.group: host.replica.stream for host in list_stream_hosts(broker)}
         self._forgotten_ids = {
@@ -128,8 +132,17 @@ class Weakening:
 
     def prepare_standalone(self, broker: Broker) -> None:
         """Prepare a standalone server for its next event."""
-        if self._forgotten_ids or Guarantee.FRESH_READS in self.without:
-            for host in list_stream_hosts(broker):
+        accounts = [] if broker.jetstream is None else broker.jetstream.streams.values()
+        changes = sum([each.api_total for each in accounts]), sum([len(each.hosts) for each in accounts])
+        if changes == self._scanned_at and not self._forgotten_ids:
+            return
+        self._scanned_at = changes
+        for host in list_stream_hosts(broker):
+            if self.note_stream is not None:
+                self.note_stream(host)
+            if self._forgotten_ids or (
+                Guarantee.FRESH_READS in self.without and host.replica.stream.config.mirror_direct
+            ):
                 self._install_request_interceptors(None, host)
 
     def step(self, node: Node, event: NodeEvent, now: Nanos) -> list[NodeEffect]:
@@ -141,7 +154,7 @@ class Weakening:
             for name, peer in node._interest._peers.items():
                 peer.heard = now if has_resumed or self.is_paused(name) else peer.heard
             self._keep_silent_servers_online(node, now)
-        effects = node.step(event, now)
+        effects = self._step_node(node, event, now)
         if node._handovers._paused_until and (node._handovers.input._waiting or node._pulls.orphans):
             self._record_use_and_check_disabled(Guarantee.SEAMLESS_STEP_DOWN)
         meta_index, self._meta_index = self._meta_index, node.group(META).raft.state.applied
@@ -154,6 +167,16 @@ class Weakening:
             effects, self.delayed = self.delayed + effects, []
         self.delayed += filter(self._is_raft_message_delayed, effects)
         return [each for each in effects if not self._is_raft_message_delayed(each)]
+
+    def _step_node(self, node: Node, event: NodeEvent, now: Nanos) -> list[NodeEffect]:
+        """Pass on an event. For nats-server, a closed route does not make a server offline: only its shutdown does."""
+        if self.is_paused is None or not isinstance(event, PeerLost) or not node._roster.is_staying(event.peer, now):
+            return node.step(event, now)
+        heard = node._roster.heard_at(event.peer)
+        effects = node.step(event, now)
+        if _hosts_single_replica_stream(node.broker, event.peer):
+            node._roster._heard[event.peer] = heard
+        return effects
 
     def _keep_silent_servers_online(self, node: Node, now: Nanos) -> None:
         """Let the requests about a stream time out if its only server is silent, instead of failing after 5 s."""
@@ -169,7 +192,8 @@ class Weakening:
             return False
         return (effect.message.group, effect.peer) in self._lagging
 
-    def _end_follower_lag(self, _now: Nanos) -> None:
+    def end_follower_lag(self, _now: Nanos = 0) -> None:
+        """Send the delayed Raft messages with the next event."""
         self._lag_ends = 0  # The timer also fires while a test server's clock is frozen.
 
     def _weaken_stream_guarantees(self, node: Node, now: Nanos) -> None:
@@ -180,6 +204,8 @@ class Weakening:
             name, config = host.assignment.group, host.replica.stream.config
             raft = node.group(name).raft
             self._install_request_interceptors(node, host)
+            if self.note_stream is not None:
+                self.note_stream(host)
             has_caught_up = name in self._followers.hosts or (raft.leader and 0 < raft.commit <= raft.state.applied)
             if Guarantee.FRESH_READS in self.without and config.allow_direct and has_caught_up and not host.leading:
                 readable[name] = host

@@ -8,7 +8,7 @@ from typing import Final
 
 @unique
 class Guarantee(StrEnum):
-    """A guarantee that the simulator and the test server can switch off. ``refjs serve`` always gives all of them."""
+    """A guarantee that only the release ``refjs`` gives. The simulator and the test server can switch each one off."""
 
     FRESH_READS = "fresh-reads"
     EXACT_CONFLICTS = "exact-conflicts"

@@ -16,6 +16,7 @@ from refjs.server.layers import tls
 from refjs.server.settings import top
 from refjs.server.settings.unsupported import Tolerance, check_support
 from refjs.server.settings.urls import parse_url, redact_url
+from refjs.support.release_names import parse_release
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
 _NO_KEY: Final = "TLS Server private key must be present and valid"
@@ -47,6 +48,10 @@ def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
         raise ConfigError("server name cannot contain spaces")
     if flags.default_host:
         base = with_default_host(base, flags.default_host)
+    try:
+        release = parse_release(texts["release"]) if "release" in texts else base.release
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
     monitor = replace(
         base.monitor,
         port=numbers.get("http_port", base.monitor.port),
@@ -57,6 +62,7 @@ def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
         host=texts.get("addr") or base.host,
         port=numbers.get("port", 0) or base.port,
         monitor=monitor,
+        release=release,
         name=texts.get("server_name") or base.name,
         jetstream=flags.switches.get("jetstream", base.jetstream),
         store_dir=texts.get("store_dir") or base.store_dir,

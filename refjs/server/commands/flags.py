@@ -56,6 +56,7 @@ _SERVER: Final = (
     ),
     Flag(("strict",), Kind.SWITCH, "", "refuse every unsupported setting, even a harmless one (refjs only)"),
     Flag(("ignore_unsupported",), Kind.SWITCH, "", "ignore every unsupported setting, even if unsafe (refjs only)"),
+    Flag(("release",), Kind.TEXT, "release", "behave like this nats-server release, such as 2.12.8 (refjs only)"),
     Flag(("testing",), Kind.SWITCH, "", "run an in-memory test server for refjs ctl (refjs only)"),
     Flag(("testing_ports",), Kind.TEXT, "from-to", "with --testing, use these ports for new servers (refjs only)"),
     Flag(("testing_child",), Kind.SWITCH, "", "with --testing, exit when standard input closes (refjs only)"),

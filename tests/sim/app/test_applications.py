@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -27,13 +28,13 @@ pytest_plugins = ["pytester"]
 ROOT = Path(__file__).parents[3]
 EXAMPLES = ROOT / "examples" / "applications"
 MISTAKES = {
-    "retry_without_id": ("was stored 2 times", "no response"),
+    "retry_without_id": ("was stored 2 times", r"no response|\(after \d"),
     "ack_before_work": ("was acknowledged but never shipped", "shipping crashes"),
-    "not_idempotent": ("was charged 2 times", "again (delivery 2)"),
-    "short_ack_wait": ("two workers have", "again (delivery 2)"),
-    "update_without_revision": ("is not in the cart", "$KV.carts.cart"),
+    "not_idempotent": ("was charged 2 times", r"again \(delivery 2\)"),
+    "short_ack_wait": ("two workers have", r"again \(delivery 2\)"),
+    "update_without_revision": ("is not in the cart", r"\$KV.carts.cart"),
 }
-"""For each example, a part of its failure and a part of the line in the timeline that shows the cause."""
+"""For each example, a part of its failure and a pattern for the line in the timeline that shows the cause."""
 
 
 def application(folder: Path, body: str) -> str:
@@ -63,13 +64,13 @@ def test_buggy_example_app_fails_with_a_short_timeline(example: str, capsys: pyt
     failure, cause = MISTAKES[example]
     assert (code, result["verdict"]) == (1, "safety")
     assert failure in result["timeline"][-1]
-    assert any(cause in line for line in result["timeline"])
+    assert any(re.search(cause, line) for line in result["timeline"])
     assert any("FAULT" in line for line in result["timeline"])
     assert len(result["timeline"]) <= 10
 
 
 @pytest.mark.parametrize("seeds", [pytest.param(4, marks=pytest.mark.long), pytest.param(1000, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("example", MISTAKES)
+@pytest.mark.parametrize("example", [*MISTAKES, "read_after_write"])
 def test_a_corrected_example_passes(example: str, seeds: int, capsys: pytest.CaptureFixture[str]) -> None:
     """The corrected version of each example raises no false alarm."""
     code, result = command(capsys, f"{EXAMPLES / example}.py:fixed", "--seeds", str(seeds))
@@ -206,6 +207,38 @@ def test_pytest_marker_runs_a_test_in_the_simulator(pytester: pytest.Pytester) -
 
     result.assert_outcomes(passed=1, failed=1)
     result.stdout.fnmatch_lines(["The test fails with seed 0:", "*72.000 s  app logs: ready", "*FAILED assert*"])
+
+
+@pytest.mark.long
+def test_markers_take_any_release_and_the_summary_names_its_bugs(pytester: pytest.Pytester) -> None:
+    """Each fixture reports the version that its marker asks for. ``profile`` is the name in the manual of 0.5.0."""
+    pytester.makepyfile(
+        """
+        import contextlib, nats, pytest
+
+        @pytest.mark.parametrize("minor", [
+            pytest.param(15, marks=pytest.mark.refjs_sim(seeds=1)),
+            pytest.param(15, marks=pytest.mark.refjs_sim(seeds=1, profile="2.15")),
+            pytest.param(12, marks=pytest.mark.refjs_sim(seeds=1, release="2.12.8")),
+        ])
+        async def test_simulated(sim_servers, minor):
+            nc = await nats.connect(sim_servers)
+            assert nc.connected_server_version.minor == minor
+            while True:
+                with contextlib.suppress(nats.errors.Error):
+                    return await nc.jetstream().add_stream(name="S", num_replicas=3)
+
+        @pytest.mark.refjs(release="2.14")
+        def test_served(refjs_sync, refjs_server, virtual_server):
+            assert refjs_sync.status()["release"] == refjs_server.control.status()["release"] == "2.14.6"
+            assert b'"version":"2.14.6"' in virtual_server.connect().receive()
+        """
+    )
+
+    result = pytester.runpytest_subprocess("-p", "sim.pytest_plugin")
+
+    result.assert_outcomes(passed=4)
+    result.stdout.fnmatch_lines(["refjs: These known bugs of nats-server 2.12.8 *", "refjs: *#8265*"])
 
 
 def test_assertion_in_a_handler_fails_the_run_despite_a_silent_error_callback(tmp_path: Path) -> None:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 import sys
 from pathlib import Path
 
+import nats
 import pytest
 
 from refjs.cli.main import main
+from refjs.control import Control
 from refjs.control.actions import Action
 from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
@@ -64,7 +67,7 @@ def test_saved_fault_reaches_the_program(
 ) -> None:
     """The program tolerates no fault, and the short timeline shows what it noticed."""
     monkeypatch.setattr(search, "REPLAYS", 1)
-    (plan := tmp_path / "plan.yaml").write_text(ProgramPlan(faults=(fault,)).to_yaml())
+    (plan := tmp_path / "plan.yaml").write_text(ProgramPlan(faults=(fault,), release="refjs").to_yaml())
 
     code, result = command(capsys, "--exec", COMMAND, "--plan", str(plan), "--kill")
 
@@ -76,7 +79,7 @@ def test_saved_fault_reaches_the_program(
 def test_plan_of_0_5_0_is_read_as_fault_rules(tmp_path: Path) -> None:
     """Saving it again changes its words, but not its rules."""
     plan = load_program_plan(RELEASED_PLAN)
-    assert (plan.seed, plan.without) == (7, (Guarantee.FRESH_READS,))
+    assert (plan.seed, plan.release, plan.without) == (7, "refjs", (Guarantee.FRESH_READS,))
     assert [str(each) for each in plan.faults] == [
         "lose_reply on=publish nth=1",
         "drop on=api nth=11",
@@ -126,7 +129,7 @@ def test_invalid_rule_in_a_plan_is_named(
 @pytest.mark.long
 def test_search_saves_a_plan_with_one_fault(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The program passes without faults."""
-    options = "--jobs", "3", "--fail-fast", "--out", str(tmp_path / "plan.yaml")
+    options = "--level", "severe", "--jobs", "3", "--fail-fast", "--out", str(tmp_path / "plan.yaml")
     assert command(capsys, "--exec", COMMAND, *options)[0] == 1
     assert len(load_program_plan(tmp_path / "plan.yaml").faults) == 1
 
@@ -142,6 +145,43 @@ def test_command_that_does_not_end_is_a_liveness_failure(
     code, result = command(capsys, "--exec", f"{COMMAND}; sleep 60", *options)
     assert (code, result["verdict"]) == (1, "liveness")
     assert result["timeline"][-1].endswith("had not ended after 4 s")
+
+
+OWN_SETUP = """
+import asyncio, os, sys
+sys.modules["aiohttp"] = None
+import nats
+async def main():
+    nc = await nats.connect(os.environ["NATS_URL"], user="shop", password="counter")
+    assert (nc.connected_server_version.minor, len(os.environ["NATS_URLS"].split(","))) == (12, 3)
+    assert (await nc.jetstream().publish("orders")).seq == 2
+asyncio.run(main())
+"""
+
+
+@pytest.mark.long
+def test_each_run_starts_with_the_configuration_and_the_snapshot(
+    refjs_hub: Control, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The program creates no stream, and logs in to an account. The default faults are mild, so it needs no retry."""
+    config, snapshot = tmp_path / "nats.conf", tmp_path / "shop.snapshot"
+    config.write_text("accounts { SHOP { jetstream: enabled, users: [{user: shop, password: counter}] } }")
+
+    async def fill(url: str) -> None:
+        async with await nats.connect(url, user="shop", password="counter") as nc:
+            await nc.jetstream().add_stream(name="ORDERS", subjects=["orders"], num_replicas=3)
+            await nc.jetstream().publish("orders")
+
+    with refjs_hub.create(size=3, frozen=True, config=config.read_text()) as server:
+        asyncio.run(fill(server.url))
+        server.snapshot("with_account")
+        server.save("with_account", snapshot)
+    options = "--config", str(config), "--snapshot", str(snapshot), "--release", "2.12", "--seeds", "2"
+
+    code, result = command(capsys, "--exec", shlex.join([sys.executable, "-c", OWN_SETUP]), *options)
+
+    assert (code, result["release"], result["faults"]) == (0, "2.12.8", 2)
+    assert any("#8265" in each for each in result["known_bugs"])
 
 
 @pytest.mark.parametrize("may_kill", [False, True])
@@ -164,6 +204,10 @@ def test_generated_faults_kill_the_program_only_if_allowed(*, may_kill: bool) ->
         (["--exec", "true", "--without", "luck"], "there is no guarantee 'luck'"),
         (["--exec", "true", "--port", "4222", "--jobs", "2"], "only one run at a time can use --port"),
         (["app.py", "--level", "mild"], "--level applies only with --exec"),
+        (["app.py", "--config", "nats.conf"], "--config applies only with --exec"),
+        (["--exec", "true", "--config", __file__], "config is not valid"),
+        (["--exec", "true", "--config", "missing.conf"], "missing.conf: No such file"),
+        (["--exec", "true", "--snapshot", __file__], "the file is not a refjs snapshot"),
         (["app.py", "--kill"], "--kill applies only with --exec"),
     ],
 )
@@ -174,14 +218,14 @@ def test_bad_input_gets_one_sentence(words: list[str], sentence: str, capsys: py
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("option", [("--without", "fresh-reads"), ("--release", "2.15")])
-def test_application_that_reads_its_writes_fails_with_the_suggested_option(
-    option: tuple[str, str], capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("option", [(), ("--without", "fresh-reads"), ("--release", "2.12.8")])
+def test_application_that_reads_its_writes_passes_only_on_refjs(
+    option: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """It passes by default, and the result names the option."""
-    example = str(EXAMPLES / "with_key_value.py")
-    assert main(["sim", "app", example, "--seeds", "1"]) == 0
-    assert " ".join(option) in capsys.readouterr().out
+    """It fails by default. With ``--release refjs`` it passes, and the result names the guarantee that it has used."""
+    example = str(EXAMPLES / "read_after_write.py")
+    assert main(["sim", "app", example, "--seeds", "1", "--release", "refjs"]) == 0
+    assert "--without fresh-reads" in capsys.readouterr().out
 
     code, result = command(capsys, example, "--seeds", "5", *option)
 

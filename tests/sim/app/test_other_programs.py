@@ -78,7 +78,10 @@ def test_program_with_module_level_objects_starts_afresh_in_each_run(
         "import asyncio\nfrom shop_state import *\nasync def main():\n"
         f"    await nc.connect(URL)\n    runs.append(1)\n    assert len(runs) == 1\n    print('done')\n{ending}"
     )
-    assert command(capsys, str(tmp_path / "app.py"), "--seeds", "2") == (0, {"verdict": "ok", "seeds": 2})
+    assert command(capsys, str(tmp_path / "app.py"), "--seeds", "2") == (
+        0,
+        {"verdict": "ok", "seeds": 2, "release": "2.15.4"},
+    )
 
 
 def test_failure_from_a_file_of_an_earlier_run_is_bad_input(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -20,7 +20,7 @@ from sim.commands.plan_commands import plan_with_result
 from sim.faults import Kill
 from sim.histories.records import AppRan
 from sim.plans.plan import Plan
-from sim.scenarios.custom import load_scenario
+from sim.scenarios.custom import load_application, load_scenario
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
 from tests.sim.app.test_applications import EXAMPLES, application, calm, command
@@ -156,9 +156,9 @@ def test_silence_that_the_end_cuts_short_is_a_remark(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("example", STALLS)
 def test_example_stalls_and_its_correction_passes(example: str) -> None:
-    """Neither has an assertion, and both meet the same faults."""
+    """Neither has an assertion, and both meet the same faults. The seeds were chosen for the timing of refjs."""
     (seed, stall), file = STALLS[example], EXAMPLES / f"{example}.py"
-    faulty, fixed = (load_scenario(f"{file}:{name}") for name in ("main", "fixed"))
+    faulty, fixed = (load_application(f"{file}:{name}", Setup(release="refjs")) for name in ("main", "fixed"))
     failing = run(faulty, seed, generate_plan(faulty, seed))
 
     assert failing.result.kind == "liveness"

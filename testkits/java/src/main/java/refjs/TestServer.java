@@ -60,7 +60,7 @@ public final class TestServer implements AutoCloseable {
   private String id = "main";
   private boolean isKept;
 
-  /** Creates a test server with the fields of the operation "create". */
+  /** Creates a test server with the fields of the operation "create". "release" defaults to the newest nats-server. */
   public TestServer(Map<String, ?> options) {
     var fields = new HashMap<String, Object>(options);
     fields.putIfAbsent("idle_timeout", KEEPS ? "30m" : "5m");
@@ -162,7 +162,9 @@ public final class TestServer implements AutoCloseable {
   /** Deletes the test server, unless it is kept. */
   @Override
   public void close() {
-    if (!isKept) call("delete", Map.of());
+    if (isKept) return;
+    var notes = call("delete", Map.of()).get("notes");
+    if (notes != null) notes.array.forEach(line -> System.err.println(line.string));
   }
 
   private static JsonValue toJson(Object value) {
