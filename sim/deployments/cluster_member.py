@@ -151,7 +151,8 @@ class Member(Machine[MemberEvent]):
     def _adopt_weakening(self, profile: Profile, options: ClusterOptions) -> None:
         weakening, leaders = self.chosen_weakening, self._cluster.consumer_leaders
         if weakening is None and profile.without:
-            weakening = Weakening(profile.without, set(), self._rng.split())
+            is_same_release = self.weakening is not None and self.weakening.without == profile.without
+            weakening = self.weakening if is_same_release else Weakening(profile.without, set(), self._rng.split())
         self.weakening = weakening
         if weakening is not None:
             weakening.adjust_options(options)

@@ -53,6 +53,10 @@ class _Group:
         """The previous leader, until it can reach a quorum again. It does not know of its successor."""
         self.timeouts: dict[tuple[str, int], Nanos] = {}
         """The end of each process's election timeout, while the group has no working leader."""
+        self.campaigns: dict[tuple[str, int], Nanos] = {}
+        """The time at which each process that is cut off from a working leader raises its term."""
+        self.resumes_at: Nanos = 0
+        """The end of the election that such a process has caused by returning, or 0 if there is none."""
         self.reported: dict[str, ConsumerLeader] = {}
         """What each leader of the stream was last told."""
 
@@ -68,6 +72,7 @@ class ConsumerLeaders:
         self._rng = world.stream("consumer leaders")
         self._groups: dict[tuple[str, str, Nanos], _Group] = {}
         self._timeout_range = 0, 0
+        self._disruption_max: Nanos = 0
         self._retiring: dict[str, int] = {}
         self._settled_on: list[object] = []
         """The state of the servers and links in which all groups last had a leader and nothing to do."""
@@ -75,6 +80,7 @@ class ConsumerLeaders:
     def adopt_timeouts(self, options: ClusterOptions) -> None:
         """Use the election timeouts of the other Raft groups."""
         self._timeout_range = options.election_min, options.election_max
+        self._disruption_max = options.counter_campaign + options.heartbeat  # The winner serves after its first commit.
 
     def find(self, server: str, host: StreamHost, name: str) -> ConsumerLeader:
         """Return how the leader of the consumer ``name`` appears to ``server``, which leads the stream ``host``."""
@@ -108,13 +114,14 @@ class ConsumerLeaders:
                 if reported is not self._describe_leader(group, server):
                     del group.reported[server]
                     self.servers[server].recheck_consumers()
-        self._settled_on = [] if any(group.timeouts for group in self._groups.values()) else state
+        self._settled_on = [] if any(group.timeouts or group.resumes_at for group in self._groups.values()) else state
 
     def _advance_group(self, group: _Group) -> None:
         if group.deposed and self._reaches_quorum(group, group.deposed):
             group.deposed = ""
         if self._has_working_leader(group):
             group.timeouts = {}
+            self._track_disruptive_followers(group)
             if self._is_retiring(group.leader) or group.leader not in group.peers:
                 self._transfer_leadership(group)
             return
@@ -129,6 +136,17 @@ class ConsumerLeaders:
             if group.timeouts.get(process, now) <= now:
                 group.timeouts[process] = now - _TICK + self._rng.between(*self._timeout_range)
 
+    def _track_disruptive_followers(self, group: _Group) -> None:
+        """Depose the leader if a follower returns with a higher term. nats-server has no pre-vote (NRG D4)."""
+        now, before, group.campaigns = self._world.now, group.campaigns, {}
+        group.resumes_at = 0 if group.resumes_at <= now else group.resumes_at
+        for name in group.peers:
+            process = name, self.servers[name].generation
+            if self.servers[name].life is ProcessState.RUNNING and not self._is_connected(name, group.leader):
+                group.campaigns[process] = before.get(process) or now + self._rng.between(*self._timeout_range)
+            elif before.get(process, now) < now:
+                group.resumes_at = now + self._rng.between(_TICK, max(_TICK, self._disruption_max))
+
     def _transfer_leadership(self, group: _Group) -> None:
         others = [
             each for each in group.peers if self._is_connected(group.leader, each) and not self._is_retiring(each)
@@ -139,8 +157,10 @@ class ConsumerLeaders:
 
     def _describe_leader(self, group: _Group, server: str) -> ConsumerLeader:
         is_alive = self._is_leader_alive(group)
-        if server == group.deposed or (is_alive and self._is_connected(server, group.leader)):
+        if server == group.deposed:
             return ConsumerLeader.REACHABLE
+        if is_alive and self._is_connected(server, group.leader):
+            return ConsumerLeader.DEPOSED if group.resumes_at > self._world.now else ConsumerLeader.REACHABLE
         return ConsumerLeader.SILENT if is_alive or self.servers[group.leader].has_vanished else ConsumerLeader.GONE
 
     def _is_retiring(self, server: str) -> bool:

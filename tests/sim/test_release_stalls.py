@@ -6,7 +6,7 @@ import pytest
 
 from sim.faults import Fault, Kill, LameDuck, Partition, Pause
 from sim.histories.history import History
-from sim.histories.records import Completed, Mark, Marked
+from sim.histories.records import Completed, Delivered, Mark, Marked, PullEnded
 from sim.plans.actions import AddConsumer, AddStream, Publish, Work
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import run
@@ -17,13 +17,13 @@ from sim.world.setup import Setup
 SERVERS = ("n1", "n2", "n3")
 
 
-def play(release: str, *faults: Fault, replicas: int = 3) -> History:
+def play(release: str, *faults: Fault, replicas: int = 3, storage: str = "file") -> History:
     """Play faults that start at 15 s against three consumers, and one publisher on each server."""
     over = max([15_000, *(fault.at_ms + fault.lasting_ms for fault in faults)])
     publishers = [Publish(13_000 + n, f"p{n}", over // 1_000 - 10, 1_000) for n in range(3)]
     consumers = [AddConsumer(0, consumer=f"c{n}") for n in range(3)]
     workers = [Work(13_100, f"w{n}", consumer=f"c{n}") for n in range(3)]
-    clients = AddStream(0, replicas=replicas), *consumers, *publishers, *workers
+    clients = AddStream(0, replicas=replicas, config={"storage": storage}), *consumers, *publishers, *workers
     plan = Plan(over + 1, over + 25_000, faults, clients, Setup(release=release, routes_end=True))
     return run(whatif(), 2, plan).history
 
@@ -106,3 +106,21 @@ def test_mirror_resumes_after_its_origin_has_restarted(release: str, down: int, 
     stall = measure_failure_impact(run(whatif(), 1, plan).history).consumer_stall_seconds
 
     assert stalls[0] - 0.5 < (stall or 0) < stalls[1]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_consumers_of_a_memory_stream_outlive_its_messages(replicas: int) -> None:
+    """nats-server recreates them from the metadata after all servers have restarted."""
+    history = play("2.15", *(Kill(15_000, 2_000, name) for name in SERVERS), replicas=replicas, storage="memory")
+
+    assert len({each.consumer for each in history.of(Delivered) if each.at > 17e9}) == 3
+
+
+@pytest.mark.long
+def test_returning_follower_deposes_the_leader_of_a_consumer() -> None:
+    """The consumer's own election outlasts that of the stream, so its workers get no responders for longer."""
+    history = play("2.15", Partition(15_000, 20_000, (list_followers("2.15")[0],)))
+
+    led = max(each.at for each in history.of(Marked) if each.mark is Mark.LED and "ORDERS" in each.group)
+    assert any(led + 0.3e9 < each.at < led + 2e9 and each.reason == "503" for each in history.of(PullEnded))

@@ -32,6 +32,7 @@ from refjs.core.errors import table
 from refjs.core.jetstream.consumers.pull_requests import PullRequests, pull_subject
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.entries import CreateConsumer
 from refjs.core.types.config import StorageKind
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.message import Message
@@ -55,6 +56,8 @@ class ConsumerLeader(Enum):
     REACHABLE = "reachable"
     SILENT = "silent"
     """Its routes are still open, so pull requests are lost."""
+    DEPOSED = "deposed"
+    """It has stepped down, and has ended the waiting pull requests."""
     GONE = "gone"
     """Its routes are closed, so pull requests have no responders."""
 
@@ -79,6 +82,8 @@ class Weakening:
         self._rng = rng
         self._homes: dict[tuple[str, str, Nanos], ServerId] = {}
         """The only server that nats-server would give each consumer with one replica."""
+        self._assigned: dict[str, list[tuple[str, bytes]]] = {}
+        """The names and configurations of each memory stream's consumers when the server last stopped."""
         self._forgotten_ids: dict[str, dict[bytes, int]] = {}
         """The IDs and sequences of the messages that each group had removed when the server last stopped."""
         self._lag_timer = Timer(self.end_follower_lag)
@@ -123,8 +128,24 @@ class Weakening:
             for group, stream in streams.items()
             if (removed := {each: seq for each, (_, seq) in stream.window._known.items() if seq not in stream.store})
         }
+        self._remember_consumers_of_memory_streams(broker)
         in_memory = [f"{group}/" for group, stream in streams.items() if stream.config.storage is StorageKind.MEMORY]
         return in_memory if Guarantee.DURABLE_MEMORY in self.without else []
+
+    def _remember_consumers_of_memory_streams(self, broker: Broker) -> None:
+        for host in list_stream_hosts(broker) if Guarantee.DURABLE_MEMORY in self.without else ():
+            consumers = [each for each in host.replica.consumers.values() if not each.config.direct]
+            if consumers and host.replica.stream.config.storage is StorageKind.MEMORY:
+                self._assigned[host.assignment.group] = [(each.name, each.encode_config()) for each in consumers]
+
+    def _recreate_consumers(self, host: StreamHost) -> None:
+        """Recreate the consumers of a stream that has lost its log. nats-server keeps them in the metadata.
+
+        A server without a log wins an election only if all other replicas have lost theirs too.
+        """
+        for name, config in self._assigned.pop(host.assignment.group, []):
+            if host.leading and name not in host.replica.consumers:
+                host.propose(CreateConsumer(name, config, host.timestamp()))
 
     def schedule_rescan(self) -> None:
         """Look at all streams and consumers again after the next event."""
@@ -207,6 +228,8 @@ class Weakening:
             if self.note_stream is not None:
                 self.note_stream(host)
             has_caught_up = name in self._followers.hosts or (raft.leader and 0 < raft.commit <= raft.state.applied)
+            if self._assigned and (host.leading or (raft.leader != raft.me and raft.state.applied > 0)):
+                self._recreate_consumers(host)
             if Guarantee.FRESH_READS in self.without and config.allow_direct and has_caught_up and not host.leading:
                 readable[name] = host
             for consumer in host.replica.consumers.values():
@@ -245,7 +268,7 @@ class Weakening:
             if not served._subscriptions:
                 served.start_serving()
         elif served._subscriptions:
-            if isinstance(served.service, PullRequests):
+            if leader is not ConsumerLeader.DEPOSED and isinstance(served.service, PullRequests):
                 served.service.pop_all_requests()  # They were waiting at the leader, which cannot end them.
             served.stop_serving("Leadership Change")
         if leader is ConsumerLeader.SILENT and key in old_sinks:
