@@ -119,3 +119,18 @@ CALIBRATION: Final = (
     Combination("R3 mirror of a leaf node", "kill_leaf1"),
 )
 """The combinations to which the model was fitted."""
+
+VALIDATION: Final = (
+    Combination("R5", "partition", 30),
+    Combination("R3, push consumer", "kill_n2", 15),
+    Combination("R3, memory", "two_servers", 10),
+    Combination("R1, memory", "kill", 8),
+    Combination("R3, `sync_interval: always`", "pause", 12, "2.12.8"),
+    Combination("R3, memory", "rolling_restart", release="2.12.8"),
+    Combination("R3, clients at a leaf node", "kill", 15),
+    Combination("R3, mirrored by a leaf node", "kill", 15),
+)
+"""Combinations that were written down before any of them was run. Each gets 3 real runs and 40 simulated ones.
+
+Do not fit the model to them. To change the model for one of them, move it to ``CALIBRATION`` and write a new one.
+"""
