@@ -6,6 +6,7 @@ import base64
 import io
 from pathlib import Path
 
+import nbformat
 import pytest
 from nbformat import NotebookNode, v4
 from PIL import Image
@@ -78,6 +79,14 @@ def test_only_existing_parameters_can_be_set() -> None:
 def test_every_notebook_has_other_parameters() -> None:
     """Each notebook has a number of its own and a second set of parameters."""
     assert [path.name[:2] for path in PATHS] == list(OTHER)
+
+
+@pytest.mark.parametrize("number", ["09", "10", "12"])
+def test_design_question_takes_at_most_25_lines(number: str) -> None:
+    """The parameters, the experiment, the picture and the conclusion of a design question fit on one screen."""
+    (path,) = SOURCES.glob(f"{number}_*.ipynb")
+    code = [cell.source for cell in nbformat.read(path, as_version=4).cells if cell.cell_type == "code"]
+    assert len([line for line in "\n".join(code).splitlines() if line.strip()]) <= 25
 
 
 @pytest.mark.slow

@@ -33,43 +33,33 @@ BYTES_MAX: Final = 200_000
 README_FIGURE: Final = ("01_leader_crash.ipynb", SOURCES / "leader_crash.png")
 """The notebook whose first figure the README shows, and the file of that figure."""
 OTHER: Final[dict[str, tuple[dict[str, object], str]]] = {
-    "01": ({"SEED": 7, "RUNS": 1, "SERVERS": 5, "ROUTES_END": True}, "times, for 0.0"),
-    "02": ({"PARTITION_S": 2, "CLIENTS_TOO": True, "SEED": 4, "RUNS": 2}, "caused no split brain"),
+    "01": ({"SEED": 7, "SERVERS": 5, "RELEASE": "refjs", "DOWN_S": 3}, "times, for 0.0"),
+    "02": ({"PARTITION_S": 2, "CLIENTS_TOO": True, "SEEDS": (4, 5)}, "caused no split brain"),
     "03": (
-        {"SYNC_INTERVALS_S": (5, 120), "MOMENTS": (0.1, 0.9), "WITHOUT_POWER": ("leader",), "RATE": 2, "SEED": 2},
-        "lost no acknowledged message",
+        {"RELEASE": "refjs", "SYNC_INTERVALS": ("10s",), "FAILS_AT_S": 8, "RATE": 2},
+        "These settings lose nothing: R3 with 10s.**\n* **If all",
     ),
     "04": (
-        {"MESSAGES": 12, "HANDLER_S": 8, "WORKERS": 3, "BUFFER": 1, "ACK_WAIT_S": 5, "MAX_ACK_PENDING": 2},
-        "prevent every repeat: in-progress acks, ack_wait 16 s.",
+        {"MESSAGES": 12, "HANDLER_S": 8, "WORKERS": 3, "BATCH": 1, "ACK_WAIT_S": 5},
+        "prevent every repeat: ack_wait 16 s.",
     ),
     "05": ({"DUPLICATE_WINDOW_S": 600, "RETRY_DELAYS_S": (300, 0.5, 599.9)}, "protected 3 of 3 retries"),
     "06": (
-        {"JOBS": 150, "POISON": (3,), "CRASH_CHANCE": 0, "ACK_WAIT_S": 10, "BACKOFF_S": (2, 4, 8), "MAX_DELIVER": 2},
-        "gave up on no good job",
+        {"JOBS": 150, "POISON": (3,), "CRASH_CHANCE": 0.9, "ACK_WAIT_S": 10, "BACKOFF_S": (2, 4, 8), "MAX_DELIVER": 2},
+        "gave up on these good jobs",
     ),
     "07": (
-        {"OUTAGES_S": (12,), "SCALE_AT_S": 20, "SNAPSHOT_ENTRIES": 5000, "RATE": 4, "SEED": 3},
-        "| log entries |",
+        {"OUTAGES_S": (12,), "SCALE_AT_S": 10, "SNAPSHOT_ENTRIES": 5000, "RATE": 4, "SEED": 3},
+        "12 s | log entries |",
     ),
     "08": ({"CLIENTS": 2, "INCREMENTS": 5, "THINK_MS": 1, "PAUSE_MS": 5000, "SEED": 2}, "No two increments overlapped"),
-    "09": (
-        {"MAX_AGE_S": 20, "JUMP_S": -2, "WRONG_FOR_S": 40, "SEED": 2},
-        "follower's wrong clock did not measurably change",
-    ),
-    "10": ({"OUTAGE_S": 100, "SILENT": True, "MAX_AGE_S": 150, "RATE": 1}, "The mirror got every message"),
-    "11": (
-        {"RATE": 5, "PUBLISH_FOR_S": 40, "MAX_MSGS": 150, "MAX_AGE_S": 30, "SLOW_EVERY_S": 7, "REPLAY_AT_S": 10},
-        "The slow consumer missed nothing",
-    ),
-    "12": ({"SIZES": (7, 3, 4), "FAR": "zones", "RUNS": 3}, "across zones"),
+    "09": ({"MEDIAN_S": 1, "P99_S": 2, "ACK_WAITS_S": (1, 8)}, "`ack_wait` must be 8 s"),
+    "10": ({"OFFLINE_H": 1}, "every sale with: no limit; max_age 4h; work queue; work queue of 100"),
+    "11": ({"RATE": 5, "PUBLISH_FOR_S": 20, "HANDLER_S": 0.1, "MAX_MSGS": 50}, "The worker missed nothing"),
+    "12": ({"RELEASE": "refjs", "WAN_LATENCY": "5ms", "OUTAGE_S": 25, "SEEDS": 1}, "for the whole outage: west."),
     "13": ({"RUNS": 30, "SEED": 100}, "within the sampling error. For refjs"),
     "14": ({"FILE": "../examples/applications/not_idempotent.py", "SEEDS": 30}, "was charged 2 times"),
-    "15": (
-        {"REPLICAS": 3, "SYNC_INTERVAL": "30s", "DOWN_S": 20},
-        "If the leader loses power, the stream loses nothing",
-    ),
-    "16": ({"FINDING": "bit_flips", "SEEDS": 6}, "`bit_flips`, refjs: 0 of 6 runs lost"),
+    "15": ({"FINDING": "bit_flips", "SEEDS": 6}, "`bit_flips`, refjs: 0 of 6 runs lost"),
 }
 """For each notebook's number, other parameters and a part of the conclusion that they must lead to."""
 

@@ -35,7 +35,7 @@ class Figures:
     """The acknowledged messages that were gone before a worker received them, for the worst consumer."""
     backlog: int | Unknown
     """The stored messages that have not arrived at the end, for the worst consumer or copy."""
-    duplicated: int
+    duplicates: int
     """The repeated deliveries of a message, for the worst consumer."""
     stored_twice: int | Unknown
     """The additional copies of messages that retries have stored."""
@@ -76,7 +76,7 @@ def measure_flows(flows: Flows, clients: Sequence[Action]) -> Figures:
         lost=UNKNOWN if lost is None else len(lost),
         missed=UNKNOWN if lost is None else max((len(each.gone) for each in of_consumers), default=0),
         backlog=UNKNOWN if lost is None else max((len(each.pending) for each in of_consumers + of_copies), default=0),
-        duplicated=max(repeats, default=0),
+        duplicates=max(repeats, default=0),
         stored_twice=_count_additional_copies(flows) if is_content_known(evidence) else UNKNOWN,
         stall_seconds=_convert(measure_publish_stall(evidence), SECOND),
         consumer_stall_seconds=_convert(measure_consumer_stall(flows, clients), SECOND),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -52,7 +52,7 @@ class Result(Figures):
 
     @property
     def publishes(self) -> pd.DataFrame:
-        """One row for each publish. A publish without an acknowledgement has no ``seq`` and no ``latency_ms``."""
+        """One row for each publish, sent at ``seconds``. Without an ack, it has no ``seq`` and no ``latency_ms``."""
         evidence = collect(self.run.history)
         lost = set(find_lost(Flows(evidence)) or ())
         rows = [
@@ -65,7 +65,7 @@ class Result(Figures):
             for stream, found in evidence.publishes.items()
             for each, outcome in zip(found, publish_outcomes(evidence, stream), strict=True)
         ]
-        return build_table(rows, ("at", "client", "stream", "text", "outcome", "seq", "attempts", "latency_ms"))
+        return build_table(rows, ("seconds", "client", "stream", "text", "outcome", "seq", "attempts", "latency_ms"))
 
     @property
     def deliveries(self) -> pd.DataFrame:
@@ -74,7 +74,7 @@ class Result(Figures):
             (self._convert(each.at), each.client, each.consumer, each.value, each.seq, each.delivery)
             for each in self.run.history.of(Delivered)
         ]
-        return build_table(rows, ("at", "client", "consumer", "text", "seq", "delivery"))
+        return build_table(rows, ("seconds", "client", "consumer", "text", "seq", "delivery"))
 
     @property
     def stored(self) -> pd.DataFrame:
@@ -84,7 +84,7 @@ class Result(Figures):
             for each in self.run.history.of(Sized)
             if each.at >= self.origin_ns
         ]
-        return build_table(rows, ("at", "server", "stream", "messages", "first_seq", "last_seq"))
+        return build_table(rows, ("seconds", "server", "stream", "messages", "first_seq", "last_seq"))
 
     @property
     def leaders(self) -> pd.DataFrame:
@@ -120,9 +120,7 @@ class Result(Figures):
         """Return the network messages for a sequence diagram, as ``pictures.arrows`` does. Needs ``capture=True``."""
         from sim.pictures.sequence import arrows  # noqa: PLC0415 - matplotlib is slow to import
 
-        origin = self.origin_ns / SECOND
-        found = arrows(self.run.history, pattern, kinds=kinds, begin=origin + begin, end=origin + end)
-        return [replace(each, at_seconds=each.at_seconds - origin) for each in found]
+        return arrows(self.run.history, pattern, kinds=kinds, begin=begin, end=end, origin=self.origin_ns)
 
     def _convert(self, at: Nanos) -> float:
         return (at - self.origin_ns) / SECOND

@@ -11,7 +11,7 @@ from typing import Final, final
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from refjs.core.types.units import SECOND
+from refjs.core.types.units import SECOND, Nanos
 from sim.analysis.fault_intervals import fault_intervals
 from sim.checkers.evidence import collect
 from sim.histories.history import History
@@ -54,14 +54,20 @@ class Arrow:
 
 
 def arrows(
-    history: History, pattern: str = "", *, kinds: Collection[str] = (), begin: float = 0, end: float = inf
+    history: History,
+    pattern: str = "",
+    *,
+    kinds: Collection[str] = (),
+    begin: float = 0,
+    end: float = inf,
+    origin: Nanos = 0,
 ) -> list[Arrow]:
     """Return the messages of a run that were sent from ``begin`` to ``end`` seconds, and the faults of that time.
 
     A message is selected if its text contains the regular expression ``pattern``, or if it answers or acknowledges
     a message that does. ``kinds`` limits the selection to message types of the HTML report, such as ``publish`` or
-    ``entries``. A fault becomes a marked note. Raises ``ValueError`` unless the history comes from
-    ``run(..., capture=True)``.
+    ``entries``. A fault becomes a marked note. All times count from ``origin``. Raises ``ValueError`` unless the
+    history comes from ``run(..., capture=True)``.
     """
     if history.capture is None:
         raise ValueError("the history has no messages; repeat the run with capture=True")
@@ -74,23 +80,24 @@ def arrows(
         if is_match:
             awaited |= subjects
         if (is_match or awaited & subjects) and (not kinds or each.frame.kind in kinds):
-            found.append(_convert_message(each))
+            found.append(_convert_message(each, origin))
     found += [
-        Arrow(fault.begin / SECOND, fault.server, fault.server, fault.what, is_marked=True)
+        Arrow((fault.begin - origin) / SECOND, fault.server, fault.server, fault.what, is_marked=True)
         for fault in fault_intervals(collect(history))
         if fault.server
     ]
     return sorted((each for each in found if begin <= each.at_seconds <= end), key=lambda each: each.at_seconds)
 
 
-def _convert_message(message: CapturedMessage) -> Arrow:
+def _convert_message(message: CapturedMessage, origin: Nanos) -> Arrow:
     text = message.frame.text
     for clutter, replacement in _CLUTTER:
         text = re.sub(clutter, replacement, text)
     if message.arrivals and message.arrivals[0] - message.sent > _DELAYED:
         # A partition holds back a TCP connection's data, which a plain arrow would show as delivered at once.
-        text = f"(delayed until {message.arrivals[0] / SECOND:.1f} s) {text}"
-    return Arrow(message.sent / SECOND, message.source, message.target, text.strip(), is_lost=not message.arrivals)
+        text = f"(delayed until {(message.arrivals[0] - origin) / SECOND:.1f} s) {text}"
+    sent = (message.sent - origin) / SECOND
+    return Arrow(sent, message.source, message.target, text.strip(), is_lost=not message.arrivals)
 
 
 def sequence_diagram(messages: Iterable[Arrow], title: str = "", lifelines: Sequence[str] = ()) -> Figure:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 _ROW_INCHES: Final = 0.28
+_WHOLE_FROM: Final = 100
 _UNITS: Final = {"seconds": " [s]", "ms": " [ms]"}
 
 
@@ -43,6 +44,10 @@ def _format_title(column: str) -> str:
     return literal((name + _UNITS[unit] if unit in _UNITS else column).replace("_", " "))
 
 
+def _format_number(value: float) -> str:
+    return f"{value:,.0f}" if value >= _WHOLE_FROM else f"{value:.3g}"
+
+
 def _draw_bars(axes: Axes, groups: Sequence[pd.Series[float]], color: str) -> None:
     top = max((float(value) for values in groups for value in values.dropna()), default=0) or 1
     for row, values in enumerate(groups):
@@ -50,8 +55,8 @@ def _draw_bars(axes: Axes, groups: Sequence[pd.Series[float]], color: str) -> No
         if len(known) < len(values):
             bar, label = axes.barh(row, top, 0.7, facecolor="none", edgecolor=FAULT, hatch="//"), "unknown"
         else:
-            bar, label = axes.barh(row, max(known), 0.7, color=color, alpha=0.8), f"{max(known):,.5g}"
+            bar, label = axes.barh(row, max(known), 0.7, color=color, alpha=0.8), _format_number(max(known))
         axes.bar_label(bar, [label], padding=5, fontsize=8)
         if len(values) > 1:
             axes.scatter(known, [row] * len(known), s=7, color=INK, zorder=3, clip_on=False)
-    axes.set_xlim(0, 1.22 * top)
+    axes.set_xlim(0, 1.3 * top)

@@ -47,7 +47,7 @@ def measure_failure_impact(history: History, clients: Sequence[Action] = ()) -> 
         lost=None if any(publish.client == OLD_MESSAGE for publish in lost) else _number_or_none(figures.lost),
         lost_seconds=round((max(times) - min(times)) / SECOND, 2) if times else 0.0,
         stall_seconds=_number_or_none(figures.stall_seconds),
-        duplicates=figures.duplicated,
+        duplicates=figures.duplicates,
         stored_twice=_number_or_none(figures.stored_twice),
         consumer_stall_seconds=_number_or_none(figures.consumer_stall_seconds),
     )

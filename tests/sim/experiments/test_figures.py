@@ -30,7 +30,7 @@ def test_power_failure_30_s_after_an_fsync_loses_30_s_of_messages() -> None:
     result = Experiment(duration=32).publish(4).consume().cut_power("all", at=29.9, lasting=1).run()
     impact = measure_failure_impact(result.run.history, result.run.plan.clients or ())
     assert result.lost == impact.lost == 120
-    assert (result.stall_seconds, result.duplicated) == (impact.stall_seconds, impact.duplicates)
+    assert (result.stall_seconds, result.duplicates) == (impact.stall_seconds, impact.duplicates)
     assert (result.publishes.outcome == "acknowledged and lost").sum() == 120
 
 
@@ -87,7 +87,7 @@ def test_crashed_worker_causes_one_repeat_after_ack_wait() -> None:
     """The message returns after `ack_wait`, which is the longest time from a publish to an ack."""
     experiment = Experiment(1, duration=10).publish(1).consume(handler=0.5, ack_wait=7)
     result = experiment.crash("w1", at=2.25, lasting=2).run()
-    assert (result.duplicated, result.missed) == (1, 0)
+    assert (result.duplicates, result.missed) == (1, 0)
     assert result.end_to_end_p99_seconds == pytest.approx(8, abs=0.6)
 
 
@@ -103,7 +103,7 @@ def test_handler_times_follow_their_distribution() -> None:
             .publish(1)
             .consume(workers=9, handler=handler, ack_wait=ack_wait)
             .run()
-            .duplicated
+            .duplicates
         )
 
     for handler in (LogNormal(0.5, 3), [0.1, "2s"], lambda rng: rng.uniform(0, 2)):

@@ -37,7 +37,7 @@ def test_process_uses_the_server_and_returns_a_value() -> None:
 
     result = Experiment(1).stream().consumer().process(shop).run()
     assert result.returned == {"shop": ([1, 2], True, 2, 2, (2, "jam"), 3)}
-    assert (result.acknowledged, result.refused, result.lost, result.missed, result.duplicated) == (2, 1, 0, 0, 0)
+    assert (result.acknowledged, result.refused, result.lost, result.missed, result.duplicates) == (2, 1, 0, 0, 0)
     assert result.end_to_end_p99_seconds == pytest.approx(1, abs=0.1)
 
 
@@ -79,7 +79,7 @@ def test_coroutines_return_values_and_count_in_the_figures() -> None:
     experiment = Experiment(1, duration=5).coroutine(publish_ten).coroutine(worker, at=1)
     result = experiment.coroutine(lambda _servers: asyncio.Event().wait(), name="idle").run()
     assert result.returned == {"publish_ten": 10, "worker": 11, "idle": UNKNOWN}
-    assert (result.acknowledged, result.duplicated, result.missed, result.lost) == (10, 1, 0, 0)
+    assert (result.acknowledged, result.duplicates, result.missed, result.lost) == (10, 1, 0, 0)
     assert result.consumer_stall_seconds is UNKNOWN
 
 
