@@ -38,7 +38,7 @@ class Figures:
     duplicates: int
     """The repeated deliveries of a message, for the worst consumer."""
     stored_twice: int | Unknown
-    """The additional copies of messages that retries have stored."""
+    """The additional copies of messages that a retry, a mirror or a source has stored."""
     stall_seconds: float | Unknown
     """The longest time that a publisher waited for an acknowledgement, across retries and abandoned messages."""
     consumer_stall_seconds: float | Unknown
@@ -90,14 +90,12 @@ def measure_flows(flows: Flows, clients: Sequence[Action]) -> Figures:
 
 def _count_additional_copies(flows: Flows) -> int:
     """Count the copies of each acknowledged payload beyond the number of messages that have it."""
-    total = 0
-    for stream, acknowledged in flows.acknowledged.items():
-        wanted = Counter(each.value for each in acknowledged)
-        held = Counter[str]()
-        for node in flows.evidence.observed.get(stream, []):
-            held |= Counter(value for _, value in node.messages if value in wanted)
-        total += (held - wanted).total()
-    return total
+    additional = Counter[str]()
+    for stream, nodes in flows.evidence.observed.items():
+        wanted = Counter(each.value for each in flows.list_expected(stream))
+        for node in nodes:
+            additional |= Counter(value for _, value in node.messages if value in wanted) - wanted
+    return additional.total()
 
 
 def _list_end_to_end_times(flows: Flows) -> Iterator[Nanos | Unknown]:

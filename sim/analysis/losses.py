@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from sim.analysis.flows import Flows
 from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
-from sim.checkers.evidence import Publish
+from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals
+from sim.plans.actions import AddStream
 
 
 class Shortfall(NamedTuple):
@@ -45,6 +47,8 @@ def _find_lost_in_stream(flows: Flows, stream: str) -> list[Publish]:
     # A sequence that was given out again, or that the stream has not reached, proves a loss in spite of any limit.
     owners = {each.seq: each for each in flows.acknowledged[stream]}
 
+    may_be_removed = _build_removal_test(evidence, stream, removals)
+
     def is_lost(publish: Publish) -> bool:
         key = flows.identify(publish)
         is_rolled_back = publish.seq > last_seq or owners[publish.seq] is not publish
@@ -53,9 +57,22 @@ def _find_lost_in_stream(flows: Flows, stream: str) -> list[Publish]:
         if key in taken:
             return False
         is_unwanted = removals.terms.retention == "interest" and not has_readers
-        return is_rolled_back or not (removals.by_request_or_limit or is_unwanted)
+        return is_rolled_back or not (is_unwanted or may_be_removed(publish))
 
     return [publish for publish in flows.acknowledged[stream] if is_lost(publish)]
+
+
+def _build_removal_test(evidence: Evidence, stream: str, removals: Removals) -> Callable[[Publish], bool]:
+    """Return a test for whether a limit or a request may have removed a message. A history has no sizes or TTLs."""
+    added = (each for each in (evidence.plan and evidence.plan.clients) or () if isinstance(each, AddStream))
+    if any(each.stream == stream and each.config.get("allow_msg_ttl") for each in added):
+        return lambda _publish: True
+    nodes = evidence.observed.get(stream, []) if removals.by_request_or_limit else []
+    tests = [removals.may_be_missing_predicate(node, {}) for node in nodes]
+    if any(terms.max_bytes > 0 for terms in evidence.all_terms(stream)):
+        first = max((node.messages[0][0] if node.messages else node.last_seq + 1 for node in nodes), default=0)
+        tests.append(lambda publish: publish.seq < first)
+    return lambda publish: any(test(publish) for test in tests)
 
 
 def find_shortfall_of_copy(flows: Flows, stream: str) -> Shortfall:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.support.durations import Duration, nanoseconds
-from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, REFJS
 from refjs.support.validation_errors import format_validation_error
 from sim.analysis.figures import measure
@@ -80,6 +79,8 @@ class Experiment:
         """
         if servers is not None:
             check_count("servers", servers)
+        for name in sorted(setup.keys() & {"sites", "links", "leaf_nodes"}):
+            raise ValueError(f"add the {name} with the methods site(), link() and leaf_node()")
         interval = 0 if sync_interval == "always" else convert_to_ms("sync_interval", sync_interval)
         text = f"{interval // 1000}s" if interval % 1000 == 0 else f"{interval}ms"
         self._setup = Setup(release=release or NEWEST, sync_interval=text if interval else "always", **setup)
@@ -261,7 +262,7 @@ class Experiment:
     # -- running ------------------------------------------------------------------------------------------------
 
     def plan(self, seed: int = 1) -> Plan:
-        """Return the plan, for example for ``run_real``. Its times include the startup of the servers."""
+        """Return the plan, for example to save it. Its times include the startup of the servers."""
         return self._build_plan(seed, _STARTUPS_MS[0])[0]
 
     def run(self, seed: int = 1, *, capture: bool = False) -> Result:
@@ -279,7 +280,7 @@ class Experiment:
             return Result(
                 **{name: getattr(measured, name) for name in FIGURES},
                 release=self._setup.release,
-                known_bugs=_list_known_bugs(plan),
+                known_bugs=tuple(runner.usage.list_known_bugs(self._setup.release)),
                 returned=runner.returned,
                 run=played,
                 origin_ns=origin_ms * MILLISECOND,
@@ -404,22 +405,10 @@ def _move_action(action: Action, origin: int, duration: int, seed: int) -> Actio
     """Return an action with the times of the plan. A built-in client connects before it is due."""
     at = origin + action.at_ms
     if isinstance(action, Publish) and action.until_ms:
-        until = origin + min(duration, action.until_ms)
-        return replace(action, at_ms=at - CONNECTING_MS, from_ms=origin + action.from_ms, until_ms=until)
+        until = min(duration, action.until_ms)
+        action = replace(action, count=min(action.count, max(0, until - action.from_ms) // max(1, action.every_ms) + 1))
+        return replace(action, at_ms=at - CONNECTING_MS, from_ms=origin + action.from_ms, until_ms=origin + until)
     if isinstance(action, Work):
         is_drawn = action.work_p99_ms or action.work_samples_ms
         return replace(action, at_ms=at if action.at_ms else at - CONNECTING_MS, work_seed=seed if is_drawn else 0)
     return replace(action, at_ms=at)
-
-
-def _list_known_bugs(plan: Plan) -> tuple[str, ...]:
-    usage, actions = StreamUsage(), plan.clients or ()
-    for each in (action for action in actions if isinstance(action, AddStream)):
-        origins = {
-            "mirror": each.mirror and {"name": each.mirror},
-            "sources": [{"name": name} for name in each.sources],
-        }
-        consumers = [one.config for one in actions if isinstance(one, AddConsumer) and one.stream == each.stream]
-        config = {"name": each.stream, "num_replicas": each.replicas, **origins, **each.config}
-        usage.add_stream(config, [{"ack_policy": "explicit", **one} for one in consumers])
-    return tuple(usage.list_known_bugs((plan.setup or Setup()).release or REFJS))

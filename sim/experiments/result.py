@@ -8,6 +8,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.support.known_bugs import describe_known_bugs
 from refjs.support.release_names import describe_release
 from sim.analysis.figures import Figures
 from sim.analysis.flows import Flows
@@ -36,7 +37,7 @@ class Result(Figures):
 
     release: str
     known_bugs: tuple[str, ...]
-    """The release's known bugs that concern this experiment, and that the simulator does not model."""
+    """The release's known bugs that concern the streams, and that the figures may not show."""
     returned: dict[str, Any]
     """The return value of each process and coroutine by name, or ``UNKNOWN`` if it had not returned at the end."""
     run: Run
@@ -48,7 +49,7 @@ class Result(Figures):
         lines = [f"{describe_release(self.release)}, seed {self.run.seed}"]
         lines += [f"  {name:<24}{getattr(self, name)}" for name in FIGURES]
         lines += [f"  {name} returned {value!r:.80}" for name, value in self.returned.items()]
-        return "\n".join([*lines, *(f"Not modelled: {bug}" for bug in self.known_bugs)])
+        return "\n".join([*lines, *describe_known_bugs(self.release, self.known_bugs)])
 
     @property
     def publishes(self) -> pd.DataFrame:

@@ -15,10 +15,13 @@ import msgspec
 from simpy.events import ProcessGenerator
 
 from refjs.core.broker.broker import Broker
+from refjs.core.cluster.weakening import list_stream_hosts
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.support.known_bugs import StreamUsage
 from sim.app.host import AppHost, server_urls
 from sim.app.services import service
 from sim.clients.session import Caller
+from sim.clients.workload import stream_config_of
 from sim.deployments.deployment import Served
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.experiments.client import Client
@@ -27,7 +30,7 @@ from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import AppRan, Failed
 from sim.histories.unknown import UNKNOWN
-from sim.plans.actions import Action, AddStream, Crash, CrashService, Program
+from sim.plans.actions import Action, AddConsumer, AddStream, Crash, CrashService, Program
 from sim.plans.plan import BadPlanError, Plan
 from sim.scenarios.application import list_disabled_guarantees, weaken_servers
 from sim.scenarios.scenario import Cluster, Run, run
@@ -74,6 +77,8 @@ class Runner:
         self._starts = {each.client: each.at_ms for each in plan.clients or () if isinstance(each, Program)}
         self.returned: dict[str, object] = dict.fromkeys(self._starts, UNKNOWN)
         """The return value of each program, which is ``UNKNOWN`` until it returns."""
+        self.usage = StreamUsage()
+        """The features that the streams of the plan and of the programs have used."""
         self._error: Exception | None = None
         self._cluster: Served
         self._streams: StreamDirectory
@@ -113,7 +118,7 @@ class Runner:
             self._cluster.admit_program(name)
         # Unlike a built-in client, a program can notice a stale read.
         if (self._starts or setup.without) and isinstance(cluster, JetStreamCluster):
-            weaken_servers(world, cluster, list_disabled_guarantees(setup), set())
+            weaken_servers(world, cluster, list_disabled_guarantees(setup), set(), self.usage.add_replica)
         return cluster
 
     @contextmanager
@@ -124,6 +129,17 @@ class Runner:
         if self._programs.coroutines:
             self._host_coroutines(world, history, plan)
         yield
+        self._note_streams(plan.clients or ())
+
+    def _note_streams(self, actions: tuple[Action, ...]) -> None:
+        """Note the planned streams, which a fault may have destroyed, and those that exist at the end."""
+        consumers = [each for each in actions if isinstance(each, AddConsumer)]
+        for added in (each for each in actions if isinstance(each, AddStream)):
+            own = [each.config for each in consumers if each.stream == added.stream]
+            self.usage.add_stream(stream_config_of(added), own)
+        for part in (self._cluster, *self._cluster.leaves.values()):
+            for host in (host for broker in part.list_running_brokers() for host in list_stream_hosts(broker)):
+                self.usage.add_replica(host)
 
     def _run_process(self, name: str, world: World, _cluster: Cluster) -> ProcessGenerator:
         yield world.timeout((self._starts[name] - CONNECTING_MS) * MILLISECOND)

@@ -12,6 +12,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 import cloudpickle
+import numpy as np
 
 from refjs.search.loop import play_each
 from refjs.support.terminal import Progress
@@ -49,7 +50,10 @@ def sweep(
     if jobs is not None:
         check_count("jobs", jobs)
     chosen = list(range(1, seeds + 1) if isinstance(seeds, int) else seeds)
-    combinations = [dict(zip(parameters, values, strict=True)) for values in product(*parameters.values())]
+    plain = [
+        [each.item() if isinstance(each, np.generic) else each for each in values] for values in parameters.values()
+    ]
+    combinations = [dict(zip(parameters, values, strict=True)) for values in product(*plain)]
     if not (combinations and chosen):
         raise ValueError("the sweep has no runs; give at least one seed and one value of each parameter")
     built = [(each, _build_experiment(build, each)) for each in combinations]

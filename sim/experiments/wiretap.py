@@ -17,7 +17,7 @@ from refjs.diagnosis.ack_mistakes import parse_ack_subject
 from sim.clients.session import Caller, no_responders
 from sim.deployments.deployment import Served
 from sim.histories.history import History
-from sim.histories.records import Acked, Completed, Delivered, Outcome, Requested
+from sim.histories.records import Acked, Completed, Delivered, Invoked, Outcome, Requested
 from sim.histories.refusals import INDEFINITE_ERRORS
 from sim.histories.requests import history_record_for_request
 from sim.histories.response import read_response
@@ -105,8 +105,10 @@ class Wiretap:
             self._record_api_request(message)
         elif stream := self._streams.find_stream(subject):
             identity = _decode(headers.get(message.headers(), b"Nats-Msg-Id") or b"")
-            operation = history.invoke(self.name, stream, _decode(message.payload()), identity, _decode(subject))
-            self._operations[message.reply] = operation
+            operation = self._operations[message.reply] = history.number()
+            details = stream, _decode(message.payload()), identity, _decode(subject)
+            rolls_up = headers.has_header(message.headers(), b"Nats-Rollup")
+            history.add(Invoked(history.now, self.name, operation, *details, rolls_up=rolls_up))
 
     def _record_api_request(self, message: Message) -> None:
         """Record a request that changes what a stream or a consumer should hold. The server rejects a malformed one."""

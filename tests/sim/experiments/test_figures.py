@@ -5,12 +5,13 @@ from __future__ import annotations
 from statistics import quantiles
 
 import pytest
+from msgspec.structs import replace
 
 from refjs.core.types.units import SECOND
 from sim import UNKNOWN, Experiment, LogNormal, run
 from sim.analysis import measure
 from sim.histories.history import History
-from sim.histories.records import Completed, Ended, Invoked, Outcome
+from sim.histories.records import Completed, Ended, Invoked, Observed, Outcome
 from sim.plans.actions import Work
 from sim.plans.plan import parse_plan
 from sim.plans.work_times import draw_work_time
@@ -119,6 +120,27 @@ def test_edge_loses_what_expires_while_it_is_offline() -> None:
     assert expired.lost == pytest.approx(60 + expired.recovery_seconds, abs=3)
 
 
+@pytest.mark.long
+def test_hub_loses_a_work_queue_on_a_silent_link_only_before_2_14() -> None:
+    """The old release removes each message when it sends it, and the result names that bug."""
+    old, new = (
+        build_edge(release, retention="workqueue")
+        .publish(50, at=5.1, count=100)
+        .cut_off("edge", at=5, lasting=600)
+        .run()
+        for release in ("2.12.8", "2.15")
+    )
+    assert (old.lost, new.lost, new.backlog) == (100, 0, 0)
+    assert ["removes each message when it sends it" in repr(each) for each in (old, new)] == [True, False]
+
+
+@pytest.mark.long
+def test_memory_stream_is_lost_if_all_its_servers_restart() -> None:
+    """A kill that a file stream survives empties a memory stream."""
+    for storage, lost in (("file", 0), ("memory", 5)):
+        assert Experiment().stream(storage=storage).publish(1).kill("all", at=4.5, lasting=1).run().lost == lost
+
+
 def test_copy_that_is_still_behind_has_a_backlog_and_no_loss() -> None:
     """The run ends before the hub has caught up, so the time to recover is unknown."""
     experiment = Experiment(1, duration=20, settle=0).leaf_node("edge").stream("E", site="edge").stream("H", mirror="E")
@@ -144,3 +166,22 @@ def test_plan_of_an_experiment_replays_from_its_file() -> None:
     result = Experiment(1, duration=5).publish(2).consume(handler=LogNormal(0.1, 1)).kill(at=2, lasting=1).run(7)
     plan = parse_plan(result.run.plan.dump())
     assert run(scenario_named(plan.scenario), 7, plan).history.fingerprint() == result.run.history.fingerprint()
+
+
+@pytest.mark.parametrize(("config", "lost"), [({"max_age": 3_600}, 1), ({"max_msgs": 100}, 1), ({"max_msgs": 2}, 0)])
+def test_limit_excuses_only_the_messages_that_it_can_have_removed(config: dict[str, object], lost: int) -> None:
+    """The second of five messages is missing at the end, although its sequence was never given out again."""
+    history = Experiment(1, duration=5).stream(**config).publish(1).run().run.history
+    history.records[:] = [
+        replace(each, messages=tuple(pair for pair in each.messages if pair[0] != 2))
+        if type(each) is Observed
+        else each
+        for each in history.records
+    ]
+    assert measure(history).lost == lost
+
+
+def test_publisher_at_an_edge_stalls_if_its_stream_is_at_the_hub() -> None:
+    """Only a stream on the leaf node keeps the edge working."""
+    experiment = Experiment(1).leaf_node("edge").stream().publish(1, site="edge").cut_off("edge", at=3, lasting=20)
+    assert 20 <= experiment.run().stall_seconds < 30

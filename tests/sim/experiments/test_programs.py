@@ -140,3 +140,16 @@ def test_plan_without_the_code_of_its_program_is_refused() -> None:
     """A replay would otherwise pass without the workload."""
     with pytest.raises(BadPlanError, match="lacks the code of the program publish_ten"):
         run(whatif(), 1, Experiment(1).coroutine(publish_ten).plan())
+
+
+def test_rollup_and_subject_limit_are_no_loss() -> None:
+    """A process that overwrites and purges keys loses nothing."""
+
+    def writer(client: Client) -> Steps:
+        for key in "aaabb":
+            yield client.publish(f"orders.{key}", "same")
+        yield client.publish("orders.b", "same", {"Nats-Rollup": "sub"})
+        return (yield client.state("ORDERS")).messages
+
+    result = Experiment(1).stream(max_msgs_per_subject=2, allow_rollup_hdrs=True).process(writer).run()
+    assert (result.returned["writer"], result.lost) == (3, 0)

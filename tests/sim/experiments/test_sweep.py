@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import numpy as np
 import pandas as pd
 import pytest
 
@@ -44,7 +45,9 @@ def test_script_without_a_main_guard_sweeps_its_closures_in_other_processes(tmp_
 @pytest.mark.long
 def test_unknown_figure_is_missing_in_the_table_and_named_in_the_picture() -> None:
     """An endless stall is neither a number nor a short bar."""
-    table = sweep(lambda down: Experiment(1, duration=9).publish(1).pause(at=1, lasting=down), down=[1, 100], jobs=1)
+    table = sweep(
+        lambda down: Experiment(1, duration=9).publish(1).pause(at=1, lasting=down), down=np.array([1, 100]), jobs=1
+    )
     assert table.stall_seconds[1] is pd.NA
     assert table.stall_seconds[0] == pytest.approx(1, abs=0.1)
     (axes,) = compare(table, "stall_seconds").axes
@@ -54,6 +57,7 @@ def test_unknown_figure_is_missing_in_the_table_and_named_in_the_picture() -> No
 
 
 MISTAKES: list[tuple[Callable[[], object], str]] = [
+    (lambda: Experiment(leaf_nodes=1), "with the methods site"),
     (lambda: Experiment(0), "servers must be a whole number"),
     (lambda: Experiment(release="2.9"), "there is no release"),
     (lambda: Experiment(duration="soon"), "is not a duration"),
