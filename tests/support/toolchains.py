@@ -27,7 +27,8 @@ PROMETHEUS_EXPORTER: Final = "github.com/nats-io/prometheus-nats-exporter@v0.20.
 SURVEYOR: Final = "github.com/nats-io/nats-surveyor@v0.9.11"
 ACTIONLINT: Final = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12"
 _BUILD_SECONDS: Final = 900
-_JAVA: Final = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")  # These flags shorten the start.
+_JAVA: Final = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--enable-native-access=ALL-UNNAMED")
+"""The first two flags shorten the start. Without the third, Java warns about the library that signs with nkeys."""
 _TRIES: Final = 3
 _NO_NETWORK: Final = re.compile(
     r"ENOTFOUND|ECONNRE|ETIMEDOUT|EAI_AGAIN|dial tcp|i/o timeout|TLS handshake timeout|unexpected EOF"
@@ -109,7 +110,7 @@ def _java() -> list[str]:
     require("java", "mvn")
     home = _copy("java")
     run_build("mvn", "--quiet", "--batch-mode", "compile", "dependency:copy-dependencies", cwd=home)
-    return ["java", "-cp", f"{home}/target/classes:{home}/target/dependency/*", "interop.Main"]
+    return [*_JAVA, "-cp", f"{home}/target/classes:{home}/target/dependency/*", "interop.Main"]
 
 
 _BUILDERS: Final[dict[str, Callable[[], list[str]]]] = {
