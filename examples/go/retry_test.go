@@ -19,7 +19,9 @@ func must[T any](value T, err error) T {
 }
 
 // openShop starts a worker, and returns its connection and the number of its deliveries.
-func openShop(t *testing.T, server *refjstest.Server, handle func(jetstream.Msg)) (jetstream.JetStream, *atomic.Int32) {
+func openShop(
+	t *testing.T, server *refjstest.Server, handle func(jetstream.Msg), options ...jetstream.PullConsumeOpt,
+) (jetstream.JetStream, *atomic.Int32) {
 	nc := must(nats.Connect(server.URL))
 	t.Cleanup(nc.Close)
 	js, runs := must(jetstream.New(nc)), new(atomic.Int32)
@@ -29,7 +31,7 @@ func openShop(t *testing.T, server *refjstest.Server, handle func(jetstream.Msg)
 	t.Cleanup(must(consumer.Consume(func(msg jetstream.Msg) {
 		runs.Add(1)
 		handle(msg)
-	})).Stop)
+	}, options...)).Stop)
 	return js, runs
 }
 
@@ -85,14 +87,17 @@ func TestSlowHandlerRunsOnce(t *testing.T) {
 
 func TestWorkerContinuesAfterTheLeaderIsKilled(t *testing.T) {
 	server := refjstest.New(t, refjstest.Fields{"size": 3})
-	js, runs := openShop(t, server, func(msg jetstream.Msg) { msg.Ack() })
+	js, runs := openShop(t, server, func(msg jetstream.Msg) { msg.Ack() }, jetstream.PullExpiry(time.Second))
 	must(js.Publish(t.Context(), "orders", []byte("order 1")))
 	server.Advance(time.Second)
 
 	server.Call("kill", refjstest.Fields{"target": "leader", "stream": "ORDERS"})
 	server.Advance(15 * time.Second)
 	must(js.Publish(t.Context(), "orders", []byte("order 2")))
-	server.Advance(time.Second)
+	// The leader took the pull request with it. The client pulls again after missed heartbeats, which take real time.
+	for deadline := time.Now().Add(time.Minute); runs.Load() < 2 && time.Now().Before(deadline); {
+		time.Sleep(50 * time.Millisecond)
+	}
 
 	expectCount(t, runs, 2)
 }

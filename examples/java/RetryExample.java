@@ -4,6 +4,7 @@
 //   java -cp 'target:target/dependency/*' RetryExample
 
 import io.nats.client.Connection;
+import io.nats.client.ConsumeOptions;
 import io.nats.client.Message;
 import io.nats.client.MessageHandler;
 import io.nats.client.Nats;
@@ -17,11 +18,16 @@ import refjs.TestServer;
 public class RetryExample {
   /** Starts a worker, and returns the number of its deliveries. */
   static AtomicInteger openShop(TestServer server, Connection nc, MessageHandler handler) throws Exception {
+    return openShop(server, nc, handler, ConsumeOptions.DEFAULT_CONSUME_OPTIONS);
+  }
+
+  static AtomicInteger openShop(TestServer server, Connection nc, MessageHandler handler, ConsumeOptions options)
+      throws Exception {
     var orders = StreamConfiguration.builder().name("ORDERS").subjects("orders").replicas(server.urls.length);
     var billing = ConsumerConfiguration.builder().durable("billing").ackWait(Duration.ofMinutes(10)).maxDeliver(3);
     var runs = new AtomicInteger();
     nc.jetStreamManagement().addStream(orders.build());
-    nc.getStreamContext("ORDERS").createOrUpdateConsumer(billing.build()).consume(message -> {
+    nc.getStreamContext("ORDERS").createOrUpdateConsumer(billing.build()).consume(options, message -> {
       runs.incrementAndGet();
       handler.onMessage(message);
     });
@@ -80,14 +86,15 @@ public class RetryExample {
 
   static void workerContinuesAfterTheLeaderIsKilled(TestServer server) throws Exception {
     try (var nc = Nats.connect(server.url)) {
-      var runs = openShop(server, nc, Message::ack);
+      var runs = openShop(server, nc, Message::ack, ConsumeOptions.builder().expiresIn(1000).build());
       nc.jetStream().publish("orders", "order 1".getBytes());
       server.advance(Duration.ofSeconds(1));
 
       server.perform("kill", Map.of("target", "leader", "stream", "ORDERS"));
       server.advance(Duration.ofSeconds(15));
       nc.jetStream().publish("orders", "order 2".getBytes());
-      server.advance(Duration.ofSeconds(1));
+      // The leader took the pull request with it. The client pulls again after missed heartbeats, which take real time.
+      for (int polls = 0; runs.get() < 2 && polls < 1200; polls++) Thread.sleep(50);
 
       expectCount(runs, 2);
     }

@@ -8,7 +8,7 @@ import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { withServer } from "refjs-test";
 
 // Starts a worker, and returns its connection and the number of its deliveries.
-async function openShop(server, handle) {
+async function openShop(server, handle, options = {}) {
   const nc = server.closeLater(await connect({ servers: server.url }));
   const [shop, manager] = [{ nc, js: jetstream(nc), runs: 0 }, await jetstreamManager(nc)];
   await manager.streams.add({ name: "ORDERS", subjects: ["orders"], num_replicas: server.urls.length });
@@ -16,6 +16,7 @@ async function openShop(server, handle) {
   await manager.consumers.add("ORDERS", billing);
   const consumer = await shop.js.consumers.get("ORDERS", "billing");
   await consumer.consume({
+    ...options,
     callback(message) {
       shop.runs++;
       handle(message);
@@ -59,14 +60,15 @@ test("a slow handler runs once", withServer(async (server) => {
 }));
 
 test("the worker continues after the leader is killed", withServer(async (server) => {
-  const shop = await openShop(server, (message) => message.ack());
+  const shop = await openShop(server, (message) => message.ack(), { expires: 1000, idle_heartbeat: 500 });
   await shop.js.publish("orders", "order 1");
   await server.advance("1s");
 
   await server.call("kill", { target: "leader", stream: "ORDERS" });
   await server.advance("15s");
   await shop.js.publish("orders", "order 2");
-  await server.advance("1s");
+  // The leader took the pull request with it. The client pulls again after missed heartbeats, which take real time.
+  for (const deadline = Date.now() + 60_000; shop.runs < 2 && Date.now() < deadline; ) await sleep(50);
 
   assert.equal(shop.runs, 2);
 }, { size: 3 }));

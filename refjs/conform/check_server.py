@@ -161,7 +161,7 @@ def link_factory(url: str) -> LinkFactory:
     kind, _, release = url.partition(":")
     if kind == IN_PROCESS and "@" not in url:
         try:
-            profile = profile_of_release(release or DEFAULT.release)
+            profile = profile_of_release(find_measured_release(release or DEFAULT.release))
         except ValueError as error:
             raise TargetError(f"{redact_url(url)}: {error}.") from error
         return in_process(profile.release)

@@ -178,7 +178,7 @@ def _add_file_commands(commands: SubParsers) -> None:
     examples, written = ["conform export vectors --release 2.12.0"], codes | {Exit.PASSED: "the files were written"}
     export = add_command(commands, "export", does, examples=examples, exit_codes=written)
     export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
-    which = "expect the responses of this nats-server release, such as 2.12 or 2.12.1 (default: the newest)"
+    which = "expect the responses of this release (default: the newest)"
     vocabulary.add_release_option(export, which)
     vocabulary.add_json_option(export, "print the folder and the number of vectors as JSON")
     does = "check vector files against the schema and the size limits"

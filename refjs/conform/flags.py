@@ -25,8 +25,8 @@ SERVER_EXIT_CODES: Final = EXIT_CODES | {
     Exit.UNREACHABLE: "the server is unreachable, refuses the login, or is not a NATS server"
 }
 RELEASE_HELP: Final = (
-    "check against the intended behaviour of this nats-server release, such as 2.12.1, or of the newest release of a"
-    " line, such as 2.12 (default: the release that the server reports, or the newest one if that is unknown)"
+    "check against the intended behaviour of this release (default: the one that the server reports, or the newest one"
+    " if that is unknown)"
 )
 START_HELP: Final = (
     "In COMMAND, {port}, {store} and {config} are replaced with a port, a storage directory and a nats-server"

@@ -23,5 +23,5 @@ def describe_remarks(remarks: Mapping[str, Sequence[int]]) -> list[str]:
 def describe_used_guarantees(used: Collection[Guarantee]) -> list[str]:
     """Return the lines that name the guarantees of refjs from which a passing application may have profited."""
     options = [f"  --without {each}: on nats-server, {ON_NATS_SERVER[each]}" for each in sorted(used)]
-    advice = "It may have relied on guarantees that only refjs gives. Leave out --release refjs, or add one of these:"
+    advice = "It may have relied on guarantees that only refjs gives. Try --release 2.15, or one of these:"
     return [advice, *options] if options else []
