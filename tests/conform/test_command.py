@@ -156,7 +156,7 @@ def test_in_process_target_accepts_only_known_releases(capsys: pytest.CaptureFix
     assert main(["conform", "run", "in-process:2.10.25", "--vector", "streams/publish_ack*"]) == Exit.PASSED
     assert "version 2.10.25" in capsys.readouterr().out
     assert main(["conform", "run", "in-process:1.0.0"]) == Exit.UNREACHABLE
-    assert "no profile" in capsys.readouterr().err
+    assert "there is no release" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:1", "nats://", "nats://127.0.0.1:x"])
@@ -230,7 +230,7 @@ def test_list_option_prints_vectors_without_a_server(capsys: pytest.CaptureFixtu
 def test_list_option_rejects_an_unknown_release(capsys: pytest.CaptureFixture[str]) -> None:
     """The release selects the generated vectors, so ``--list`` checks it as a run does."""
     assert main(["conform", "run", "--list", "--release", "latest", "--requirement", "STR-DUP-003"]) == 2
-    assert "Unknown release latest" in capsys.readouterr().err
+    assert "there is no release 'latest'" in capsys.readouterr().err
 
 
 def test_targets_are_compared_side_by_side(capsys: pytest.CaptureFixture[str]) -> None:

@@ -151,3 +151,16 @@ def test_release_of_the_hub_is_the_default_of_its_servers() -> None:
         assert [hub.call("create", **each)["release"] for each in requests] == ["2.12.8", "refjs", "2.15.4", "refjs"]
         with pytest.raises(ControlError, match="release must be a string with a nats-server release"):
             hub.create(release=2.1)
+
+
+@pytest.mark.long
+@coroutine
+async def test_crash_after_write_keeps_the_message_although_followers_lag(refjs_hub: Control) -> None:
+    """With some of these seeds, the followers lag behind the publish that the rule selects."""
+    for seed in range(12):
+        async with await refjs_hub.aio.create(size=3, frozen=True, seed=seed) as server:
+            shop = await open_shop(server)
+            await server.fault("crash_after_write", nth=1, duration="1s")
+            await shop.nc.publish("orders.new", reply="nobody")
+            await server.advance("20s")
+            assert await (await Shop.at(server.url)).count() == 1, seed
