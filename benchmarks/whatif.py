@@ -23,7 +23,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from benchmarks.generated import put
-from benchmarks.whatif_cases import CALIBRATION, Combination
+from benchmarks.whatif_cases import CALIBRATION, VALIDATION, Combination
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.search.loop import play_each
 from refjs.testing.peer import find_nats_server
@@ -38,7 +38,7 @@ from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_i
 from sim.whatif.trials import figure_or_infinity
 
 PAGE: Final = Path(__file__).parents[1] / "docs" / "evidence" / "README.md"
-SUITES: Final[dict[str, tuple[Combination, ...]]] = {"calibration": CALIBRATION}
+SUITES: Final[dict[str, tuple[Combination, ...]]] = {"calibration": CALIBRATION, "validation": VALIDATION}
 _REAL_START_MS: Final = 10_000
 """A real run's clock starts after the first election, so its failure can start earlier than a simulated one."""
 _LAG_MAX: Final = SECOND
