@@ -171,6 +171,10 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
 }
 
 
+_OF_EXPERIMENTS: Final = frozenset({"from_ms", "until_ms", "work_p99_ms", "work_samples_ms", "work_seed"})
+"""The fields that keep their defaults. They only shape a client's timing, and a random one would silence the client."""
+
+
 class CannotGenerateError(Exception):
     """A required field has neither a generator nor a default value."""
 
@@ -188,7 +192,7 @@ def generate_fault_or_action[S: msgspec.Struct](rng: Rng, kind: type[S], scope: 
         values["stream"], _, values["consumer"] = pick_one(rng, scope.consumers or ("/",)).partition("/")
         if not values["consumer"]:
             raise CannotGenerateError(kind.__name__)
-    for field in msgspec.structs.fields(kind):
+    for field in _list_generated_fields(kind):
         if field.name not in values:
             values[field.name] = _generate_field_value(rng, field, scope)
     return msgspec.convert(values, kind, str_keys=True, strict=False)
@@ -196,10 +200,14 @@ def generate_fault_or_action[S: msgspec.Struct](rng: Rng, kind: type[S], scope: 
 
 def regenerate_one_field[S: msgspec.Struct](rng: Rng, step: S, scope: Scope) -> S:
     """Return a copy of a fault or action with a new random value in one field."""
-    field = pick_one(rng, msgspec.structs.fields(type(step)))
+    field = pick_one(rng, _list_generated_fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:
         return step
     return msgspec.structs.replace(step, **{field.name: _generate_field_value(rng, field, scope)})
+
+
+def _list_generated_fields(kind: type[msgspec.Struct]) -> list[msgspec.structs.FieldInfo]:
+    return [field for field in msgspec.structs.fields(kind) if field.name not in _OF_EXPERIMENTS]
 
 
 def _generate_field_value(rng: Rng, field: msgspec.structs.FieldInfo, scope: Scope) -> object:

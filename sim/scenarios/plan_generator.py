@@ -46,6 +46,7 @@ from sim.plans.actions import (
     Inspect,
     Meddle,
     Play,
+    Program,
     Publish,
     Pull,
     Purge,
@@ -123,7 +124,9 @@ _FEATURES: Final = (
 )
 """The conformance vectors that cover features which the generated clients do not use."""
 _CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
-_SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Vary, Converse, Play, Backup, Meddle, Survey, Step)
+_SPECIAL: Final = (
+    AddStream, AddConsumer, *_CHANGING, Crash, Send, Vary, Converse, Play, Backup, Meddle, Survey, Step, Program,
+)  # fmt: skip
 """The types of client action that cannot be generated automatically from their field definitions.
 
 If generated plans use one of these action types, this module has a dedicated generator for that type.
