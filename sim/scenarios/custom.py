@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import cache, partial, wraps
+from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from traceback import extract_tb
 from types import ModuleType
@@ -115,8 +116,9 @@ def _load_module(path: Path, source: bytes) -> ModuleType:
     """
     if str(path.parent) not in sys.path:
         sys.path.append(str(path.parent))
-    module = ModuleType(f"scenarios of {path.stem}")  # A module name with spaces cannot collide with a real module.
-    module.__file__ = str(path)
+    spec = spec_from_file_location(f"scenarios of {path.stem}", path)  # With spaces, no real module has this name.
+    assert spec is not None, "a scenario's file ends in .py"
+    module = module_from_spec(spec)  # A traceback needs the module's loader.
     sys.modules[module.__name__] = module  # Dataclasses look up their field types in sys.modules.
     try:
         exec(compile(source, str(path), "exec"), vars(module))  # noqa: S102 - the user's own program
