@@ -1,10 +1,12 @@
 """A FastStream application in the simulator. It needs `pip install "faststream[nats]"`."""
 
 import asyncio
+from contextlib import suppress
 
 from common import ORDERS, connect, place_orders
 from faststream import Logger
 from faststream.nats import JStream, NatsBroker, PullSub
+from nats.errors import ConnectionReconnectingError
 
 
 async def main(servers: list[str]) -> None:
@@ -23,6 +25,7 @@ async def main(servers: list[str]) -> None:
         await asyncio.sleep(1)
         if len(seen) == len(ORDERS):
             break
-    await broker.stop()
+    with suppress(ConnectionReconnectingError):  # nats-py cannot drain a connection while it reconnects.
+        await broker.stop()
     for order in ORDERS:
         assert order in seen, f"{order} was not handled within two minutes"

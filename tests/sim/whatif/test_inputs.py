@@ -105,7 +105,7 @@ def test_the_cluster_size_is_inferred(tmp_path: Path, texts: tuple[str, ...], se
 )
 def test_a_setting_outside_the_model_gets_a_warning(tmp_path: Path, texts: tuple[str, ...], warning: str) -> None:
     """The report says so if a setting could change an answer but is not simulated as written."""
-    (only,) = read(tmp_path, *texts)[1].warnings
+    (only,) = (each for each in read(tmp_path, *texts)[1].warnings if "this bug of nats-server" not in each)
 
     assert warning in only
 
