@@ -18,7 +18,6 @@ from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CheckPassword
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
-from refjs.core.engine.observer import Change
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.outputs import Outputs
 from refjs.core.engine.read_gate import ReadGates
@@ -37,6 +36,7 @@ from refjs.core.types.steps import Steps
 from refjs.core.types.units import SECOND, ConnId, Nanos, Subject
 
 if TYPE_CHECKING:
+    from refjs.core.engine.observer import Change
     from refjs.core.stream.incremental_state import Discarded
     from refjs.core.stream.store import SubjectChain
 
