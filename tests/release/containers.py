@@ -71,6 +71,8 @@ def build_image(folder: Path, core: str) -> Image:
     python = Path(sys.executable).resolve().parents[1]
     run_buildah("add", base, python, python)
     run_buildah("config", "--env", f"PATH={python}/bin:{_PATH}", base)
+    # The official image's OpenSSL reads Debian's certificates. That of this Python may have its own.
+    run_buildah("config", "--env", "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt", base)
     run_buildah("commit", "--rm", base, "localhost/python")
     run_buildah(
         *("build", "--isolation", "chroot", "--pull-never", "--tag", "localhost/refjs"),
