@@ -13,7 +13,3 @@ and ``current_config`` holds the one that all of these read.
 - ``store``: the checks and repairs before a store directory is opened
 - ``log``: the server log
 """
-
-from refjs.server.machine.lazy_modules import defer_imports
-
-defer_imports()

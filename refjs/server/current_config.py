@@ -10,11 +10,11 @@ from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 from refjs.conf.options import Limits, ServerOptions
-from refjs.server.layers import tls
 from refjs.server.layers.listener_tls import load_tls_settings
 from refjs.server.listen import StartError
-from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
+lazy from refjs.server.layers import tls
+lazy from refjs.server.log import protocol_trace
 
 _NO_MONITORING: Final = "Can't start monitoring: "
 

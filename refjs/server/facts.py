@@ -11,9 +11,9 @@ from refjs.core.types.json_members import Members, json_array
 from refjs.core.types.json_text import encode_string_array
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.default_store import find_jetstream_dir
-from refjs.server.layers import certificates
 from refjs.server.machine.capacity import Capacity
 from refjs.server.machine.gauges import format_build_version, runtime_version
+lazy from refjs.server.layers import certificates
 
 
 def config_for_monitoring(

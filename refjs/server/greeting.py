@@ -10,8 +10,8 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.sizes import format_size
 from refjs.server.default_store import find_jetstream_dir
 from refjs.server.machine.capacity import Capacity
-from refjs.server.settings import unsupported
 from refjs.support.release_names import build_api_profile
+lazy from refjs.server.settings import unsupported
 
 _PAYLOAD_MAX: Final = 8 << 20
 FEATURE_FLAGS: Final = {

@@ -17,7 +17,6 @@ from refjs.core.types.log_line import Level
 from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
 from refjs.server.handshake_rate import HandshakeRate, Rejected
-from refjs.server.layers import tls_layer
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
@@ -32,6 +31,7 @@ from refjs.server.listen import (
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.websocket_listener import WebSocketListener
+lazy from refjs.server.layers import tls_layer
 
 _EVERYBODY_FIRST: Final = 'Clients that are not using "TLS Handshake First" option will fail to connect'
 

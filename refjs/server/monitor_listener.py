@@ -6,11 +6,11 @@ import asyncio
 import ssl
 from typing import Any, final
 
-from refjs.server import monitor_http
 from refjs.server.current_config import CurrentConfig
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port
 from refjs.server.log.logs import Log
 from refjs.server.monitor import Monitor
+lazy from refjs.server import monitor_http
 
 
 @final

@@ -32,7 +32,6 @@ from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import ConnId, Nanos
-from refjs.server import operators
 from refjs.server.current_config import CurrentConfig, load_listener_tls
 from refjs.server.default_store import find_jetstream_dir
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
@@ -42,7 +41,6 @@ from refjs.server.links.leafnodes import LeafNodes
 from refjs.server.listen import Sockets, StartError, addresses
 from refjs.server.listeners import Listeners
 from refjs.server.log.logs import Log
-from refjs.server.machine import encryption
 from refjs.server.machine.capacity import measure_default_limits
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.crypto import LibraryCrypto
@@ -53,6 +51,8 @@ from refjs.server.unreadable_metadata import retry_while_metadata_unreadable
 from refjs.server.websocket_listener import websocket_auth_config
 from refjs.support.core_build import CORE
 from refjs.support.release_names import REFJS, build_api_profile
+lazy from refjs.server import operators
+lazy from refjs.server.machine import encryption
 
 if TYPE_CHECKING:
     from refjs.core.cluster.node import Node

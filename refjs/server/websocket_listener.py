@@ -14,9 +14,7 @@ from refjs.core.types.log_line import Level
 from refjs.server.client_connection import ClientConnection
 from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
-from refjs.server.layers import tls_layer, websocket_layer
 from refjs.server.layers.transport import Upper
-from refjs.server.links import leafnode_connection
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
@@ -30,6 +28,8 @@ from refjs.server.listen import (
 )
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
+lazy from refjs.server.layers import tls_layer, websocket_layer
+lazy from refjs.server.links import leafnode_connection
 
 _UNSAFE: Final = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"
 

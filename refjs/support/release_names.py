@@ -7,8 +7,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.profile import DEFAULT, RELEASES, Profile, Version, profile
+lazy from refjs.core.types.guarantee import Guarantee
 
 REFJS: Final = "refjs"
 """The release that stands for refjs itself, with all its guarantees."""

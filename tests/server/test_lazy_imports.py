@@ -20,8 +20,8 @@ LIBRARIES: Final = ("cryptography.x509", "wsproto", "h11")
 PROGRAM: Final = """
 import sys
 import refjs.server.commands.running
-from refjs.server.layers import certificates, websocket_client, websocket_layer
 print([name for name in {libraries} if name in sys.modules])
+from refjs.server.layers import certificates, websocket_client, websocket_layer
 assert certificates.key_pin and websocket_client.WebSocketClientLayer and websocket_layer.WebSocketLayer
 print([name for name in {libraries} if name not in sys.modules])
 """
@@ -29,7 +29,7 @@ SERVE: Final = [sys.executable, "-X", "importtime", "-m", "refjs", "serve"]
 ENVIRONMENT: Final = {**os.environ, "PYTHONPATH": str(ROOT)}
 IMPORTED: Final = re.compile(r"import time:.*\|\s*(\S+)")
 IDLE_MODULES: Final = 190
-"""The maximum number of refjs modules that an idle server may load. It currently loads 160 of 480."""
+"""The maximum number of refjs modules that an idle server may load."""
 
 
 def imported(log: str) -> list[str]:
@@ -60,7 +60,6 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.links",
         "refjs.server.log",
         "refjs.server.machine",
-        "refjs.server.machine.lazy_modules",
         "refjs.conf.ports",
         "refjs.server.settings",
         "refjs.support.core_build",

@@ -12,11 +12,11 @@ from refjs.conf.values import ConfigError, Value
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.server.commands.flags import Values
-from refjs.server.layers import tls
-from refjs.server.settings import top
 from refjs.server.settings.unsupported import Tolerance, check_support
 from refjs.server.settings.urls import parse_url, redact_url
 from refjs.support.release_names import parse_release
+lazy from refjs.server.layers import tls
+lazy from refjs.server.settings import top
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
 _NO_KEY: Final = "TLS Server private key must be present and valid"

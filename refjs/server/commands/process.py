@@ -80,7 +80,7 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
 
 
 def _run_server(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
-    from refjs.server.machine.lazy_modules import suppress_openssl_import
+    from refjs.server.machine.without_openssl import suppress_openssl_import
 
     # Avoid loading OpenSSL for the event loop unless monitoring uses HTTPS. All listeners except the HTTPS monitoring
     # listener use refjs's own TLS code instead of asyncio's.

@@ -27,11 +27,11 @@ from refjs.server.commands.flags import Values
 from refjs.server.event_loop import NO_FILE
 from refjs.server.listen import Sockets, StartError
 from refjs.server.log.logs import Log
-from refjs.server.machine import memory
 from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.server.machine.loop import run_loop
 from refjs.server.server import Server
 from refjs.server.settings.check import check
+lazy from refjs.server.machine import memory
 
 CLEAN: Final = 0
 CANNOT_START: Final = 1

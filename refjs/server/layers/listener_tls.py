@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from refjs.conf.options import TlsConfig
-from refjs.server.layers import tls
 from refjs.server.listen import StartError
+lazy from refjs.server.layers import tls
 
 
 def load_tls_settings(config: TlsConfig | None, error_prefix: str = "") -> tls.TlsSettings | None:

@@ -12,8 +12,8 @@ import ssl
 from typing import Final
 
 from refjs.conf.options import TlsConfig
-from refjs.server.layers import certificates
 from refjs.support.input_files import check_input_file, read_input_file
+lazy from refjs.server.layers import certificates
 
 _BLOCK: Final = re.compile(rb"^(?:\xef\xbb\xbf)?-----BEGIN ([^\r\n]+)-----\r?$", re.MULTILINE)
 _CERTIFICATE: Final = "CERTIFICATE"

@@ -18,8 +18,8 @@ from typing import Final, final
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND
-from refjs.server.layers import certificates, tls
 from refjs.server.layers.transport import Layer, Upper
+lazy from refjs.server.layers import certificates, tls
 
 _HANDSHAKE_RECORD: Final = 0x16
 _READ_SIZE: Final = 1 << 18

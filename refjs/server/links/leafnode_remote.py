@@ -25,7 +25,6 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire.leaf_info import LeafInfo
 from refjs.server.event_loop import EventLoop
-from refjs.server.layers import websocket_client
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
 from refjs.server.layers.transport import Upper
@@ -34,6 +33,7 @@ from refjs.server.links.leafnode_connection import HubConnection
 from refjs.server.listen import StartError, at, split_address
 from refjs.server.settings.urls import Url, parse_server_url, redact_url
 from refjs.support.input_files import read_text_file
+lazy from refjs.server.layers import websocket_client
 
 _WEB: Final = {"ws": 80, "wss": 443}
 """The WebSocket URL schemes and their default ports."""

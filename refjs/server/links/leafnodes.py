@@ -12,13 +12,13 @@ from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.types.log_line import Level
 from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
-from refjs.server.layers import tls_layer
-from refjs.server.links import leafnode_connection, leafnode_remote
-from refjs.server.links.leafnode_reload import RemoteKey, remote_key
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port, split_address
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.settings.extension import find_refused_hub_domain
+lazy from refjs.server.layers import tls_layer
+lazy from refjs.server.links import leafnode_connection, leafnode_remote
+lazy from refjs.server.links.leafnode_reload import RemoteKey, remote_key
 
 _LOCAL: Final = ("127.", "[::1]")
 UNCOMPRESSED: Final = ("", "off", "disabled", "accept")

@@ -10,9 +10,9 @@ from refjs.conf.values import Value
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from refjs.server.layers import tls as contexts
-from refjs.server.layers import tls_files
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, go_type_name, wrong_type_message
+lazy from refjs.server.layers import tls as contexts
+lazy from refjs.server.layers import tls_files
 
 _DEFAULT_TIMEOUT: Final = 2 * SECOND
 _AUTO: Final = 50 * MILLISECOND
