@@ -1,4 +1,7 @@
-"""A taskiq worker and its client in the simulator. It needs `pip install taskiq-nats`."""
+"""A taskiq worker and its client in the simulator. It needs `pip install taskiq-nats`.
+
+The client repeats no request, so a search soon finds a fault that it does not survive.
+"""
 
 import asyncio
 import os

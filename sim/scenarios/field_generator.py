@@ -14,6 +14,7 @@ from typing import Annotated, Final, final, get_args, get_origin
 import msgspec
 
 from refjs.core.types.rng import Rng
+from refjs.support.release_names import NEWEST, REFJS
 from sim.deployments.long_work import LONG_WORK_CUES
 from sim.faults import LEADER, Cue, Fate, Fault, HandOver
 from sim.world.choices import pick_one
@@ -167,6 +168,7 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "padding": _make_choice_generator(0, 0, 0, 100, 3_000),
     "keys": _make_size_generator(4),
     "subject": lambda _rng, _scope: "",
+    "release": _make_choice_generator(REFJS, NEWEST, "2.12.1", "2.10.22", "2.10.21"),
     "vectors": lambda rng, _scope: generate_vector_patterns(rng, 2),
 }
 

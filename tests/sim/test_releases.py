@@ -6,11 +6,13 @@ import msgspec
 import pytest
 
 from refjs.cli.main import main
+from refjs.core.types.rng import Rng
 from sim import Experiment, Workbench
 from sim.checkers.verdict import Kind
 from sim.deployments.profiles import KnownBug, build_profile
 from sim.faults import PowerFailure, Upgrade
 from sim.plans.plan import Plan, parse_plan
+from sim.scenarios.field_generator import Scope, regenerate_one_field
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from sim.world.releases import Release
@@ -106,3 +108,10 @@ def test_simulated_source_loses_a_work_queue_before_2_14(release: str, *, loses:
     result = experiment.publish(rate=0.2).cut_off("shop", at="10s", lasting="10m").run()
 
     assert (result.lost > 0, any("never copied" in each for each in result.known_bugs)) == (loses, loses)
+
+
+def test_mutated_upgrade_has_a_release() -> None:
+    """An exploration can change the release of an upgrade, but never leaves it empty."""
+    upgrade, scope = Upgrade(1, 5, ("n1",), "refjs"), Scope(("n1",), (), (), (), 0, 1_000)
+
+    assert len({regenerate_one_field(Rng(seed), upgrade, scope).release for seed in range(60)}) > 1
