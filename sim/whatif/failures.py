@@ -99,7 +99,8 @@ FAILURES: Final = {
             "partition",
             "the leader is cut off from the other servers",
             lambda at, down, _: (Partition(at, down),),
-            _ELECTION,
+            "An election starts after 4 to 9 s. A client that retries on the old leader gets errors instead of "
+            "timeouts, and stalls until the partition heals unless it changes servers.",
             servers_min=2,
             is_compared=True,
         ),
