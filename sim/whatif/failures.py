@@ -65,6 +65,15 @@ class Failure:
         return settings.num_replicas >= self.replicas_min and settings.servers >= self.servers_min
 
 
+def _build_lagging_faults(at: int, _down: int, _servers: tuple[str, ...]) -> tuple[Fault, ...]:
+    """Pause the third server for the election, which it would otherwise win in nine runs of ten.
+
+    While there is no leader, the target ``leader`` is the first server that is up.
+    """
+    back = at + _LAG_MS
+    return Kill(at, _LAG_MS), PowerFailure(back - 2, _REBOOT_MS), Pause(back - 1, _REBOOT_MS + _ELECTION_MS)
+
+
 def _build_rolling_restart_faults(at: int, _down: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
     return tuple(LameDuck(at + n * _ROLLING_MS, _RESTART_MS, name, _GRACE_MS) for n, name in enumerate(servers))
 
@@ -131,8 +140,8 @@ FAILURES: Final = {
         ),
         Failure(
             "power_lagging",
-            "the leader loses power for 2 s, just as a replica returns from 20 s of downtime",
-            lambda at, _down, _: (Kill(at, _LAG_MS), PowerFailure(at + _LAG_MS - 1, _REBOOT_MS)),
+            "the leader loses power for 2 s, just as a replica returns from 20 s of downtime, and the two vote first",
+            _build_lagging_faults,
             _ELECTION,
             replicas_min=3,
             cuts_power=True,

@@ -40,9 +40,9 @@ def describe_model_validity(release: str) -> str:
     checked = (
         f"A failure is marked * if the model was compared with real runs of nats-server {COMPARED_RELEASE} on a few "
         "typical configurations; docs/study-failures/what-if.md lists the differences. Unmarked failures "
-        "and the consumer stalls were not compared."
+        "were not compared."
         if release == COMPARED_RELEASE
-        else f"Only the model of {COMPARED_RELEASE} was compared with a real server; this one was not."
+        else f"The model was calibrated against real runs of {COMPARED_RELEASE}, and not of this release."
     )
     return (
         "These figures come from a model, not from nats-server. The simulator runs refjs with the known differences of "

@@ -157,3 +157,8 @@ def test_nats_server_model_needs_one_election_after_a_full_restart() -> None:
 
     assert stall is not None
     assert 2 + 4 <= stall <= 2 + 7
+
+
+def test_lagging_replica_and_power_failure_lose_messages_with_the_first_seed() -> None:
+    """The loss needs one outcome of an election, so a report must not leave that to chance."""
+    assert run_trial(Case("power_lagging", Settings(sync_interval=10 * SECOND), Load(), NATS), 0).impact.lost
