@@ -23,6 +23,7 @@ from sim.histories.history import History
 from sim.plans.plan import Plan, check
 from sim.scenarios.scenario import Scenario, deploy
 from sim.world.setup import Setup
+from sim.world.topology import Shape
 from sim.world.world import World
 
 
@@ -79,6 +80,8 @@ def describe_ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
             notes.append(
                 f"{_join_with_has_or_have(names)} no effect on a refjs cluster, which always fsyncs; try --release 2.15"
             )
+    if setup.sites and setup.shape is not Shape.LAN:
+        notes.append("`setup.shape` has no effect beside `setup.sites`")
     if unknown := sorted(setup.tags.keys() - set(plan.server_names)):
         notes.append(f"`setup.tags` names servers that do not exist: {join_with_and(unknown)}")
     return notes

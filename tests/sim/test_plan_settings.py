@@ -17,6 +17,7 @@ from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import complete, promised, run
 from sim.world.releases import Release
 from sim.world.setup import ALL_SIZES, Setup, Weather
+from sim.world.sites import Site
 from sim.world.topology import Shape
 
 NATS: Final = Release.NATS_2_15
@@ -115,9 +116,21 @@ def test_application_setting_is_rejected_in_another_scenario(field: str) -> None
         run(SCENARIOS["leader_crash"], 1, Plan(1, 2, setup=Setup(**{field: APPLICATION_ONLY[field]})))
 
 
+def test_shape_beside_sites_is_reported() -> None:
+    """The sites replace the shape."""
+    setup = Setup(shape=Shape.REGIONS, sites=(Site("a", ("n1", "n2", "n3")),))
+    plan = complete(SCENARIOS["chaos"], 1, Plan(1, 2, setup=setup))
+    assert describe_ignored_settings(SCENARIOS["chaos"], plan) == ["`setup.shape` has no effect beside `setup.sites`"]
+
+
 def test_every_setup_field_is_covered() -> None:
-    """A new field must be added to ``CHANGES`` or ``APPLICATION_ONLY``. ``profile`` only sets ``release``."""
-    assert {"servers", "profile", *CHANGES, *APPLICATION_ONLY} == set(Setup.__struct_fields__)
+    """A new field must be added to ``CHANGES`` or ``APPLICATION_ONLY``. ``profile`` only sets ``release``.
+
+    The fields about sites depend on each other, and ``test_sites.py`` shows the effect of each.
+    """
+    assert {"servers", "profile", "sites", "links", "leaf_nodes", *CHANGES, *APPLICATION_ONLY} == set(
+        Setup.__struct_fields__
+    )
 
 
 @pytest.mark.slow
