@@ -37,7 +37,8 @@ def find_function_code_object(module: CodeType, function: str) -> CodeType:
     """Return the code object of a function or method, given the code object of its module."""
     code = module
     for name in function.split("."):
-        code = next(each for each in code.co_consts if isinstance(each, CodeType) and each.co_name == name)
+        inner = {each.co_name: each for each in reversed(code.co_consts) if isinstance(each, CodeType)}
+        code = inner.get(name) or find_function_code_object(inner[f"<generic parameters of {name}>"], name)
     return code
 
 

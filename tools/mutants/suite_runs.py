@@ -273,7 +273,8 @@ def _function_of(mutant: Mutant) -> tuple[str, int, str]:
 def _outer(code: CodeType) -> Iterator[CodeType]:
     """Yield the functions of a module and of its classes."""
     for each in _constants(code):
-        if each.co_flags & 0x2:  # CO_NEWLOCALS marks a function, as opposed to a class.
+        # CO_NEWLOCALS marks a function, as opposed to a class. Type parameters get a function around their owner.
+        if each.co_flags & 0x2 and not each.co_name.startswith("<generic parameters"):
             yield each
         else:
             yield from _outer(each)
