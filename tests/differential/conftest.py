@@ -25,7 +25,7 @@ _SETTINGS: Final = "_hypothesis_internal_use_settings"
 def _same_release() -> Iterator[None]:
     """Make ``ServedInThread`` announce the release that it is compared with."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("refjs.conf.core_options.DEFAULT", followed())
+        patch.setattr("refjs.support.release_names.DEFAULT", followed())
         yield
 
 
