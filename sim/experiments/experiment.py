@@ -409,6 +409,6 @@ def _move_action(action: Action, origin: int, duration: int, seed: int) -> Actio
         action = replace(action, count=min(action.count, max(0, until - action.from_ms) // max(1, action.every_ms) + 1))
         return replace(action, at_ms=at - CONNECTING_MS, from_ms=origin + action.from_ms, until_ms=origin + until)
     if isinstance(action, Work):
-        is_drawn = action.work_p99_ms or action.work_samples_ms
+        is_drawn = action.work_p99_ms or action.work_ms_samples
         return replace(action, at_ms=at if action.at_ms else at - CONNECTING_MS, work_seed=seed if is_drawn else 0)
     return replace(action, at_ms=at)

@@ -44,4 +44,4 @@ def set_handler_times(work: Work, times: HandlerTimes) -> Work:
     samples = sorted(convert_to_ms("a handler time", each) for each in times)
     if not samples:
         raise ValueError("the list of handler times is empty; give at least one")
-    return replace(work, work_samples_ms=tuple(samples))
+    return replace(work, work_ms_samples=tuple(samples))

@@ -295,7 +295,7 @@ class Work(_Action, tag="work", frozen=True):
     """The number of additional times that the client naks a message after the first nak."""
     work_p99_ms: Millis = 0
     """If set, the time for a delivery is log-normal, with the median ``work_ms`` and this 99th percentile."""
-    work_samples_ms: tuple[Millis, ...] = ()
+    work_ms_samples: tuple[Millis, ...] = ()
     """If set, the time for each delivery is drawn from these values."""
     work_seed: Number = 0
     """The seed of the drawn times."""
@@ -670,8 +670,8 @@ def _describe_administration(action: Administration) -> str:
 def _describe_ack_behaviour(work: Work) -> str:
     """Describe how a worker acknowledges the messages that it receives."""
     slowly = f", {work.work_ms / 1000:g} s on each message" if work.work_ms else ""
-    if work.work_samples_ms:
-        slowly = f", {min(work.work_samples_ms) / 1000:g} to {max(work.work_samples_ms) / 1000:g} s on each message"
+    if work.work_ms_samples:
+        slowly = f", {min(work.work_ms_samples) / 1000:g} to {max(work.work_ms_samples) / 1000:g} s on each message"
     elif work.work_p99_ms:
         slowly += f" in the median and {work.work_p99_ms / 1000:g} s at the 99th percentile"
     delay = f" with a delay of {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""

@@ -20,12 +20,12 @@ def draw_work_time(work: Work, seq: Seq, delivery: int) -> Nanos:
     The time does not depend on which worker gets the message or when. Two runs that differ in one setting therefore
     meet the same slow messages.
     """
-    if not (work.work_samples_ms or work.work_p99_ms):
+    if not (work.work_ms_samples or work.work_p99_ms):
         return work.work_ms * MILLISECOND
     digest = blake2b(f"{work.work_seed} {work.consumer} {seq} {delivery}".encode(), digest_size=_DIGEST_BYTES).digest()
     share = (int.from_bytes(digest) + 0.5) / 256**_DIGEST_BYTES
-    if work.work_samples_ms:
-        return work.work_samples_ms[int(share * len(work.work_samples_ms))] * MILLISECOND
+    if work.work_ms_samples:
+        return work.work_ms_samples[int(share * len(work.work_ms_samples))] * MILLISECOND
     median = max(1, work.work_ms)
     drawn: float = median * (work.work_p99_ms / median) ** (_NORMAL.inv_cdf(share) / _P99)
     return round(drawn) * MILLISECOND

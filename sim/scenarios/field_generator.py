@@ -173,8 +173,8 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
 }
 
 
-_OF_EXPERIMENTS: Final = frozenset({"from_ms", "until_ms", "work_p99_ms", "work_samples_ms", "work_seed"})
-"""The fields that keep their defaults. They only shape a client's timing, and a random one would silence the client."""
+_OF_EXPERIMENTS: Final = frozenset({"from_ms", "until_ms", "work_p99_ms", "work_ms_samples", "work_seed", "leaf_node"})
+"""The fields that keep their defaults. A random time would silence the client, and there are no leaf nodes."""
 
 
 class CannotGenerateError(Exception):
