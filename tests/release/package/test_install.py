@@ -52,6 +52,7 @@ EXAMPLES: Final = {
 
 OFFERS: Final = {
     "": ("ctl", "models", "oracle"),
+    "proofs": ("ctl", "models", "oracle"),
     "server": ("ctl", "models", "oracle", "serve", "install-nats-server"),
     "sim": ("ctl", "models", "oracle", "sim", "conform", "explain"),
     "campaign": ("ctl", "models", "oracle", "sim", "conform", "explain"),
