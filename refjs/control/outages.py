@@ -157,7 +157,7 @@ def hand_over(sandbox: Sandbox, *, stream: str | None, to: str | None) -> Json:
         if refused is not None:
             raise ControlError(f"the leader {leader.name} cannot hand over: {refused.text}", 409)
         leader.turn(DeadlineReached())
-        sandbox.deliver_peer_messages()
+        sandbox.finish_replication()
     successor = leader_of(members, group)
     if successor is None or (successor is leader and to != leader.name):
         return {"leader": "", "text": [f"{leader.name} has begun to hand over, but a fault delays its successor."]}

@@ -211,6 +211,14 @@ class Sandbox:
                 return
             self._immediate.popleft()()
 
+    def finish_replication(self) -> None:
+        """Deliver the messages between members, including those that an imitated release withholds from a follower."""
+        self.deliver_peer_messages()
+        for member in [each for each in self.members if each.weakening.delayed and each.is_running]:
+            member.weakening.end_follower_lag()
+            member.turn(DeadlineReached())
+            self.deliver_peer_messages()
+
     def run(self) -> None:
         """Do all work that is due at ``now``, write the output to the sockets, and set the timer."""
         self._run_due_turns()
@@ -334,11 +342,7 @@ class Sandbox:
     def disturb_server(self, rule: Rule, stream: str, own: str) -> None:
         """Apply a rule to the leader of ``stream``. ``own`` names the client's server, which stands in for none."""
         if rule.action is Action.CRASH_AFTER_WRITE:
-            self.deliver_peer_messages()  # In a cluster, the write is complete after its replication.
-            for member in [each for each in self.members if each.weakening.delayed]:
-                member.weakening.end_follower_lag()
-                member.turn(DeadlineReached())
-                self.deliver_peer_messages()
+            self.finish_replication()  # In a cluster, the write is complete after its replication.
         group, members = self.raft_groups_by_stream().get(stream, ("", []))
         leader = None if rule.action is Action.PAUSE else leader_of(members, group)
         victim = leader or next(each for each in self.members if each.name == own)

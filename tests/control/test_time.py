@@ -49,10 +49,11 @@ async def test_advance_reports_fired_timers_and_unresponsive_clients(refjs_hub: 
         assert (await shop.order(), await shop.count()) == (2, 1)
 
 
+@pytest.mark.parametrize("seed", range(8))
 @coroutine
-async def test_cluster_keeps_its_leaders_across_a_clock_jump(refjs_hub: Control) -> None:
-    """A long jump causes no election, and every server has the same time."""
-    async with await refjs_hub.aio.create(size=3, frozen=True, start=START) as server:
+async def test_cluster_keeps_its_leaders_across_a_clock_jump(refjs_hub: Control, seed: int) -> None:
+    """A long jump causes no election, and every server has the same time. With some seeds, the successor lags."""
+    async with await refjs_hub.aio.create(size=3, frozen=True, start=START, seed=seed) as server:
         shop = await Shop.open(server)
         elections = await shop.nc.subscribe("$JS.EVENT.ADVISORY.STREAM.>")
         await server.advance("365d")
