@@ -72,7 +72,7 @@ def test_missing_pull_request_after_a_failover_is_explained_by_the_new_leader() 
         asyncio.run(create_backlog(server.url))
         assert server.explain(consumer="C")["reasons"][0]["cause"] == "no_pull_request"
         server.kill(target="leader", stream="S")
-        server.advance("5s")
+        server.advance("20s")  # As on nats-server, an election takes up to 9 s, and may have to be repeated.
 
         assert server.explain(consumer="C")["reasons"][0]["cause"] == "leader_changed"
 
