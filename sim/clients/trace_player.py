@@ -42,6 +42,7 @@ from sim.traces.adaptation import (
     STEP_DOWN,
     NamedTrace,
     build_step_down_requests,
+    drop_busy_pauses,
     has_consumers,
     has_mirrors_or_sources,
     has_recurring_schedule,
@@ -284,6 +285,8 @@ class TracePlayer:
         positions += [position for position in quiet if numbers[position] in self._action.restart_before]
         fails_over = self._action.ending is Ending.KILL_LEADER and self._action.replicas >= _SURVIVING
         takes = _TRANSFER_MS if steps_down else _FAILOVER_MS if fails_over else self._recovery_ms
+        if fails_over and has_timers(trace):
+            positions = drop_busy_pauses(trace, positions, takes)
 
         def fault(position: int) -> Sequence[Step]:
             if steps_down:

@@ -20,6 +20,7 @@ from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, has_message_or_id_expiry
 from refjs.conform.traces.compare import Observations, arrival_time_ms, serialize_without_times
 from refjs.conform.traces.moments import map_timestamps
+from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import (
     REST,
     Connect,
@@ -304,6 +305,20 @@ def with_pauses(
         at = steps[position].at
         steps[position:] = *fill(position), *(_delay_step(step, at, takes) for step in steps[position:])
     return Trace(steps=steps, end=trace.end + takes * len(positions))
+
+
+def drop_busy_pauses(trace: Trace, positions: Sequence[int], takes: int) -> list[int]:
+    """Return the positions whose pause has no message on the reference server. A client that is away would miss it."""
+    kept = sorted(positions)
+    while kept:
+        heard = refjs_replies_or_error(with_pauses(trace, kept, takes))
+        arrivals = [at for lane in heard.values() for each in lane if (at := arrival_time_ms(each)) is not None]
+        starts = {position: trace.steps[position].at + number * takes for number, position in enumerate(kept)}
+        busy = [position for position, start in starts.items() if any(start <= at < start + takes for at in arrivals)]
+        if not busy:
+            break
+        kept.remove(busy[0])
+    return kept
 
 
 def build_step_down_requests(trace: Trace, position: int) -> list[Step]:
