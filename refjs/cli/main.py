@@ -90,7 +90,7 @@ _UNIX_ONLY_SUBCOMMANDS: Final = (_CLIENT_SUITE, ["sim", "campaign"], ["sim", "ex
 
 _SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
 _CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "rich")
-_SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "time_machine", "yaml")
+_SIM: Final = (*_CONFORM, "cloudpickle", "matplotlib", "networkx", "numpy", "pandas", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
 EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO} | {
     "explain": _CONFORM  # The extra adds the modules of ``server``, which only some logins and the web page need.

@@ -58,7 +58,7 @@ OFFERS: Final = {
     "campaign": ("ctl", "models", "oracle", "sim", "conform", "explain"),
     "conform": ("ctl", "models", "oracle", "conform", "explain"),
     "explain": ("ctl", "models", "oracle", "serve", "install-nats-server", "conform", "explain"),
-    "notebooks": ("ctl", "models", "oracle", "sim", "conform", "explain"),
+    "notebooks": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
     "demo": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
     "all": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
     "dev": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "explain", "demo"),
