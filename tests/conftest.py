@@ -13,6 +13,7 @@ from __future__ import annotations
 import gc
 import os
 import shutil
+import ssl
 import sys
 import tempfile
 import warnings
@@ -27,6 +28,7 @@ from hypothesis.internal.entropy import deterministic_PRNG
 
 import refjs.core.types.units
 import refjs.support.terminal
+from refjs.conform.connections.tls_socket import TlsSocket
 from refjs.testing.peer import find_nats_server
 from tests import reruns, selection
 from tests.released_server import build_nats_server, numbers_of, release_of
@@ -78,6 +80,7 @@ def _isolate_default_stores(config: pytest.Config) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Check that the core is compiled if it should be, and collect garbage less often."""
     _isolate_default_stores(config)
+    ssl.SSLContext.sslsocket_class = TlsSocket  # The tests' own clients meet many resets.
     if os.environ.get("REFJS_COMPILED") and not CORE_IS_COMPILED:
         pytest.exit("REFJS_COMPILED is set, but the core found first on sys.path is not compiled", returncode=2)
     gc.set_threshold(*_COLLECTIONS)

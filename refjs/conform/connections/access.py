@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 
 from refjs.conform.connections.redaction import JWT, SEED, read_key_file, redact_url, split_urls
+from refjs.conform.connections.tls_socket import TlsSocket
 from refjs.core.account.claims import nkey
 from refjs.support.input_files import check_input_file
 
@@ -184,6 +185,7 @@ def _build_tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=options.get("ca"))
     except (OSError, ValueError) as error:
         raise TargetError(f"{options.get('ca')}: {_describe_file_error(error, 'a PEM certificate')}.") from error
+    context.sslsocket_class = TlsSocket
     # Official clients accept certificates that lack the extensions which Python 3.13 demands.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if "cert" in options:

@@ -14,6 +14,7 @@ from urllib.parse import unquote, urlsplit
 
 from refjs.conform.connections.access import Access, Address, TargetError
 from refjs.conform.connections.link import CANNOT_CONNECT, Arrival, Link, describe_connection_error, read_socket
+from refjs.conform.connections.tls_socket import TlsSocket
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import UnreachableError
@@ -56,6 +57,7 @@ class Route(NamedTuple):
     def build_tls_context(self) -> ssl.SSLContext:
         """Return a context that trusts the system's authorities and ``ca``."""
         context = ssl.create_default_context()
+        context.sslsocket_class = TlsSocket
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Official clients accept certificates without some extensions.
         if self.ca:
             check_input_file(self.ca)
