@@ -101,12 +101,15 @@ class TlsLayer(Layer):
     def close(self) -> None:
         """Send a TLS close_notify alert, and close the connection after the write buffer is flushed."""
         if self._state is _State.SECURED:
-            with contextlib.suppress(ssl.SSLError):  # Do not wait for the peer's close_notify alert.
-                self._session.unwrap()
-            self._write_pending_output()
+            self._send_close_notify()
         self._state = _State.CLOSED
         self._cancel_timer()
         self.lower.close()
+
+    def _send_close_notify(self) -> None:
+        with contextlib.suppress(ssl.SSLError):  # Do not wait for the peer's close_notify alert.
+            self._session.unwrap()
+        self._write_pending_output()
 
     # -- reading and writing ---------------------------------------------------------------------------------------
 
@@ -233,7 +236,7 @@ class TlsLayer(Layer):
         if pins:
             pin = _find_pin(state)
             if pin not in pins:
-                self._write_pending_output()
+                self._send_close_notify()
                 self._upper.log(Level.DEBUG, f"Failed pinned cert test for key id: {pin}")
                 self._fail_handshake("certificate not pinned", Level.ERROR)
                 return
