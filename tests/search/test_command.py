@@ -160,7 +160,8 @@ from tests.search.judge import Verdict
 
 def announce_and_wait(*_):
     print("judging", flush=True)
-    time.sleep(600)
+    for _ in range(6_000):  # A signal that arrives just before a sleep is handled only after it.
+        time.sleep(0.1)
 
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A background job inherits an ignored SIGINT.
 processes._CONTEXT = multiprocessing.get_context("fork")
