@@ -16,14 +16,17 @@ class TlsSocket(ssl.SSLSocket):
     """
 
     def do_handshake(self, block: bool = False) -> None:  # noqa: FBT001, FBT002 - the signature of the base class
+        """Perform the handshake."""
         with _clear_errors_after_failure():
             super().do_handshake(block)
 
     def read(self, *args: Any, **options: Any) -> bytes:  # noqa: ANN401 - those of the base class
+        """Receive data, also for ``recv`` and ``recv_into``."""
         with _clear_errors_after_failure():
             return super().read(*args, **options)
 
     def send(self, *args: Any, **options: Any) -> int:  # noqa: ANN401 - those of the base class
+        """Send data, also for ``sendall``."""
         with _clear_errors_after_failure():
             return super().send(*args, **options)
 
