@@ -24,6 +24,8 @@ VERSION_1_2: Final = ssl.TLSVersion.TLSv1_2
 
 _NOISE: Final = re.compile(r"^\[\d+\] \S+ \S+ |127\.0\.0\.1:\d+( - cid:\d+)?| \(CN=.*|: \[[0-9 ]+\]$")
 _CIPHER: Final = re.compile(r"TLS_AES_\w+")
+_IDENTITY = re.compile(r"  (Name|Node|ID): .*")
+"""The lines with a random identity, which can contain a wanted word by chance."""
 _WANTED: Final = re.compile(r"TLS|Client connection closed|pinned")
 
 pytestmark = [pytest.mark.peer, pytest.mark.req("PRO-AUT-012", "PRO-CON-013", "CFG-TOP-010")]
@@ -167,7 +169,7 @@ def outcome(server: ServerProcess, site: Site, scripts: tuple[Script, ...]) -> t
             while server.log.count("Client connection closed") <= number:
                 assert time.monotonic() < deadline, server.log
                 time.sleep(0.002)
-        lines = [_NOISE.sub("", line) for line in server.log.splitlines() if _WANTED.search(line)]
+        lines = [_NOISE.sub("", line) for line in _IDENTITY.sub("", server.log).splitlines() if _WANTED.search(line)]
     reported = [_CIPHER.sub("TLS_AES", line) for line in lines if "[TRC]" not in line]
     return seen, sorted(line.replace("Read Error", "Client Closed") for line in reported)  # This depends on timing.
 
