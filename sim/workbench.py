@@ -25,7 +25,8 @@ from refjs.support.durations import Duration, nanoseconds
 from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, parse_release
 from refjs.testing.virtual import VirtualServer
-from sim.deployments.leafnodes.link import PORT, LeafLink
+from sim.deployments.leaf_port import PORT
+from sim.deployments.leafnodes.link import LeafLink
 
 _PING_NS: Final = 60 * SECOND
 """The largest amount of time that the workbench advances in one step.

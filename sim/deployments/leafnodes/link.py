@@ -10,8 +10,8 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire.leaf import InfoGiven, LeafParser
 from refjs.core.wire.leaf_info import parse_info
 from refjs.testing.virtual import VirtualClient, VirtualServer
+from sim.deployments.leaf_port import PORT
 
-PORT: Final = 7422
 _RECONNECT: Final[Nanos] = SECOND
 """The time between a leaf node's attempts to connect, which is the default of the setting ``reconnect``."""
 _HOST: Final = "127.0.0.1"
