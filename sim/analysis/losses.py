@@ -109,7 +109,7 @@ def find_shortfall_of_consumer(flows: Flows, consumer: str) -> Shortfall:
 
 
 def _list_available(flows: Flows, stream: str) -> set[tuple[str, int]]:
-    """Return the messages that a stream holds, and those that one of its origins holds for it."""
+    """Return the messages that a stream holds or can still copy from one of its origins."""
     upstream = {origin.name for origin in flows.origins if stream in flows.list_downstream(origin.copy)}
     stored, expected = set(flows.find_stored(stream)), flows.list_expected(stream)
     seen = flows.find_seen(stream)

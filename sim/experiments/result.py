@@ -43,7 +43,7 @@ class Result(Figures):
     run: Run
     """The plan and the history. Their times include the startup of the servers."""
     origin_ns: Nanos
-    """The start of the experiment in the times of ``run``."""
+    """When the experiment started, on the clock of ``run``."""
 
     def __repr__(self) -> str:
         lines = [f"{describe_release(self.release)}, seed {self.run.seed}"]

@@ -47,4 +47,4 @@ class Unknown:
 
 
 UNKNOWN: Final = Unknown()
-"""For example, the completion time of a publish without a response, or the length of a stall that never ended."""
+"""A value that the history does not show, such as the length of a stall that never ended."""
