@@ -40,8 +40,8 @@ from refjs.conform.flags import (
 )
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
-from refjs.conform.hunting.confirmation import reproduce_findings
-from refjs.conform.hunting.vector_control import VectorControl
+from refjs.conform.hunting.confirmation import read_control_version, reproduce_findings
+from refjs.conform.hunting.vector_control import VectorControl, skip_uncompared_failures
 from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
 from refjs.conform.language.limits import MAX_JOBS
 from refjs.conform.language.vector import VectorError
@@ -57,7 +57,7 @@ from refjs.conform.reports.output import (
 )
 from refjs.conform.reports.results import Results
 from refjs.conform.running.concurrency import map_groups_concurrently
-from refjs.conform.running.run import LOST, Report, Verdict, probe_version_and_features
+from refjs.conform.running.run import LOST, Report, RunInterrupt, Verdict, probe_version_and_features
 from refjs.conform.running.selection import Selection
 from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.running.survey import Survey
@@ -91,7 +91,7 @@ _RUN_EXIT_CODES: Final = {
     **SERVER_EXIT_CODES,
     Exit.INTERNAL_ERROR: "refjs had an internal error; the reports hold the results so far",
     Exit.INCONCLUSIVE: "inconclusive: no vector failed, but too few could run",
-    Exit.INTERRUPTED: "interrupted by Ctrl-C or SIGTERM; no report is written",
+    Exit.INTERRUPTED: "interrupted by Ctrl-C or SIGTERM; the reports hold the results so far",
 }
 _RUN_EXAMPLES: Final = (
     "conform run -s nats://127.0.0.1:4222",
@@ -355,7 +355,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
         return _print_error_and_return_exit_code(
             f"The server became unreachable, so {missed} did not run. {verdicts.lost}", Exit.UNREACHABLE
         )
-    return code
+    return Exit.INTERRUPTED if results.interrupted else code
 
 
 def _collect_results(args: argparse.Namespace, written: list[corpus.Entry], excused: Mapping[str, str]) -> Results:
@@ -367,20 +367,24 @@ def _collect_results(args: argparse.Namespace, written: list[corpus.Entry], excu
         qualifier = " that applies to this server" if survey.tests_worth_running.is_empty else ""
         _require_nonempty_selection(args, [*decided, *written, *cases], qualifier)
         progress.update(description="Running vectors", total=len(written) + len(cases))
-        with generated.convert_cases_in_background(cases, profile) as (entries, by_id):
-            verdicts = check_server(
-                args.url,
-                written,
-                jobs=args.jobs,
-                baseline=excused,
-                start=args.start,
-                release=profile.release,
-                more=survey.runnable_vectors(entries),
-                on_done=progress.advance,
-            )
-        verdicts = survey.merge_outcomes(verdicts, decided)
+        results = Results(url=args.url, start=args.start, jobs=args.jobs)
+        by_id: Mapping[str, Case] = {}
+        try:
+            with generated.convert_cases_in_background(cases, profile) as (entries, by_id):
+                verdicts = check_server(
+                    args.url,
+                    written,
+                    jobs=args.jobs,
+                    baseline=excused,
+                    start=args.start,
+                    release=profile.release,
+                    more=survey.runnable_vectors(entries),
+                    on_done=progress.advance,
+                )
+        except RunInterrupt as interrupt:
+            verdicts, results.interrupted = interrupt.report, True
+        results.verdicts = verdicts = survey.merge_outcomes(verdicts, decided)
         progress.update(description="Grouping failures")
-        results = Results(url=args.url, start=args.start, jobs=args.jobs, verdicts=verdicts)
         if args.control is not None:
             progress.update(description="Running vectors on the control")
             _compare_with_control(args, results, by_id)
@@ -396,7 +400,11 @@ def _compare_with_control(args: argparse.Namespace, results: Results, cases: Map
     assert verdicts is not None, "the vectors must have run on the candidate"
     run_on = partial(run_vectors_for_verdicts, release=verdicts.profile.checked_as, jobs=args.jobs)
     control = VectorControl(partial(run_on, args.url, args.start), partial(run_on, None, args.control), results.fixes)
-    verdicts.outcomes = control.judge_outcomes(verdicts.outcomes, finds_fixes=True)
+    try:
+        results.control_version = read_control_version(args.control)
+        verdicts.outcomes = control.judge_outcomes(verdicts.outcomes, finds_fixes=not results.interrupted)
+    except KeyboardInterrupt:
+        results.interrupted, verdicts.outcomes = True, skip_uncompared_failures(verdicts.outcomes)
     results.failures += control.list_regressions(verdicts, cases)
 
 

@@ -56,7 +56,7 @@ _NEARLY: Final = 90
 
 
 class Row(NamedTuple):
-    """The numbers of one level. ``blocked`` counts those of the ``not_run`` vectors that rely on a failed vector."""
+    """The numbers of one level. ``blocked`` counts those of the ``not_run`` tests that count against the score."""
 
     level: Level
     result: Result
@@ -99,17 +99,21 @@ class Scorecard(NamedTuple):
         return self._replace(rows=rows, verdict=verdict, summary=summary, examined=examined, is_partial=is_partial)
 
     @property
+    def applicable(self) -> int:
+        """The number of tests that ran or should have run."""
+        return sum(row.passed + row.failed + row.blocked for row in self.rows)
+
+    @property
     def percent_passed(self) -> int:
         """The share of the applicable vectors that passed, rounded down. Only a complete run that passed has 100."""
-        passed = sum(row.passed for row in self.rows)
-        percent = 100 * passed // (passed + sum(row.failed + row.blocked for row in self.rows) or 1)
+        percent = 100 * sum(row.passed for row in self.rows) // (self.applicable or 1)
         return percent if self._has_score else min(percent, 99)
 
     @property
     def _has_score(self) -> bool:
         """Whether the vectors tell the whole story. They do not if few ran, or if only traces or levels failed."""
         has_failed = self.verdict != "passed" or any(row.result in {Result.FAIL, Result.MISSING} for row in self.rows)
-        return not self.is_partial and (not has_failed or any(row.failed + row.blocked for row in self.rows))
+        return not self.is_partial and (not has_failed or any(row.failed for row in self.rows))
 
     @property
     def missing_levels(self) -> list[Level]:
@@ -120,12 +124,11 @@ class Scorecard(NamedTuple):
     def score_sentence(self) -> str:
         """The score in one sentence."""
         passed = sum(row.passed for row in self.rows)
-        applicable = passed + sum(row.failed + row.blocked for row in self.rows)
-        tests = f"{passed:,} of {applicable:,} applicable {self.tests}"
+        tests = f"{passed:,} of {self.applicable:,} applicable {self.tests}"
         untested = sum(row.result is Result.UNTESTED for row in self.rows)
         note = f" ({untested} not tested)" if untested else ""
         if self.is_partial:
-            return f"The run has no score, because it tested no level in full. It passed {tests}."
+            return f"Passed {tests} so far. No level was tested in full."
         score = f" ({self.percent_passed} %)" if self._has_score else ""
         return f"Passed {self._format_passed_level_count}{note} and {tests}{score}."
 
@@ -229,7 +232,7 @@ def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_w
     counts = Counter(each.verdict for each in outcomes)
     passed = counts[Verdict.PASSED] + counts[Verdict.DEVIATES]
     failed = counts[Verdict.FAILED] + counts[Verdict.EXPECTED]
-    blocked = sum(each.reason.startswith(BLOCKED) for each in outcomes)
+    unfinished = sum(each.is_applicable for each in outcomes) - passed - failed
     others = [each for each in outcomes if each.entry.area != BASICS]
     if others and all(each.reason.startswith(NO_LEVEL) for each in others) and failed:
         result = Result.MISSING if counts[Verdict.FAILED] else Result.UNSUPPORTED
@@ -239,7 +242,7 @@ def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_w
     elif counts[Verdict.EXPECTED]:
         reasons = {each.reason for each in outcomes if each.verdict is Verdict.EXPECTED}
         result = Result.AS_CONTROL if reasons <= {AS_CONTROL, BY_CHANCE} else Result.EXCUSED
-    elif blocked:
+    elif any(each.reason.startswith(BLOCKED) for each in outcomes):
         result = Result.BLOCKED
     elif passed:
         result = Result.PASS
@@ -247,4 +250,4 @@ def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_w
         result = Result.MISSING if is_wanted else Result.UNSUPPORTED
     else:
         result = Result.UNTESTED
-    return Row(level, result, passed, failed, counts[Verdict.SKIPPED], blocked, findings)
+    return Row(level, result, passed, failed, unfinished, unfinished, findings)

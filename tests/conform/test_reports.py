@@ -11,6 +11,7 @@ import subprocess
 import sys
 import threading
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +31,7 @@ from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.as_vector import convert_to_vector
 from refjs.conform.reports.report import truncate_rule_text
 from refjs.conform.reports.steps import describe_steps_to_failure
-from refjs.conform.running.interpreter import VectorRun
+from refjs.conform.running.interpreter import Failure, VectorRun
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
@@ -39,7 +40,7 @@ from refjs.support.exit_codes import Exit
 from refjs.support.internal_error import InternalError
 from refjs.testing import InProcessServer
 from tests.conform import evening_server
-from tests.conform.foreign import HARMFUL, HARMLESS, Proxy
+from tests.conform.foreign import HARMFUL, HARMLESS, Change, Proxy, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.support.stream_scenario import Scenario
 
@@ -398,3 +399,37 @@ def test_vectors_are_not_run_after_the_server_disappears(capsys: pytest.CaptureF
     said = capsys.readouterr()
     assert f"vectors did not run. {CANNOT_CONNECT} 127.0.0.1" in said.err
     assert "DEVIATION" not in said.out
+
+
+def test_interrupted_run_reports_the_vectors_that_have_finished(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The failure is a finding, the others count as not run, and the score and the verdict have the same total."""
+    started, run_vector = count(), VectorRun.run
+
+    def run_until_interrupted(self: VectorRun, test: vector.Vector) -> Failure | None:
+        if next(started) == 3:
+            raise KeyboardInterrupt
+        return run_vector(self, test)
+
+    monkeypatch.setattr(VectorRun, "run", run_until_interrupted)
+    with InProcessServer() as server, Proxy(server.url, HARMFUL["duplicates not flagged"]) as faulty:
+        code, report = _run(tmp_path, "run", faulty.url, "--vector", "STR-DUP-*/?", "--jobs", "1")
+    said, counts = capsys.readouterr().out, report["counts"]
+    assert (code, report["verdict"], bool(report["deviations"])) == (Exit.INTERRUPTED, "failed", True)
+    [total] = set(re.findall(r"of (\d+) (?:applicable )?vectors", said))
+    assert f"Passed {counts['passed']} of {total} applicable vectors so far." in said
+    assert f"Examined {counts['passed'] + counts['failed']} of {total} vectors." in said
+    assert "after the interruption" in said
+
+
+def test_server_with_blocked_and_skipped_vectors_gets_one_total(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The rows of the scorecard add up to the number in the score and in the verdict."""
+    with InProcessServer() as server, Proxy(server.url, Change(replacing(rb"\AHMSG ", b"XMSG "))) as faulty:
+        _, report = _run(tmp_path, "run", faulty.url, "--level", "headers")
+    said, rows = capsys.readouterr().out, report["scorecard"]["levels"]
+    assert "relying on a failed vector" in said
+    total = sum(row["passed"] + row["failed"] + row["not_run"] for row in rows)
+    assert re.findall(r"of (\d+) (?:applicable )?vectors", said) == [str(total)] * 2

@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from refjs.conform.check_server import link_factory
 from refjs.conform.connections.access import url_with_port_placeholder
 from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation, Severity
@@ -21,6 +22,7 @@ from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import reproduce_call_argument
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.running.concurrency import map_groups_concurrently
+from refjs.conform.running.run import probe_version_and_features
 from refjs.conform.traces.trace import has_restarts, needs_cluster
 from refjs.support.internal_error import catch_and_record_errors
 
@@ -53,6 +55,12 @@ def reproduce_findings(findings: Sequence[Deviation], results: Results) -> list[
     return map_groups_concurrently(
         lambda finding: _retry_reproduction(finding, results, url or None), [(done, at_a_time)]
     )[0]
+
+
+def read_control_version(command: str) -> str:
+    """Return the version that the control reports. Raise ``TargetError`` if it does not start."""
+    with OwnedServer(command) as control:
+        return probe_version_and_features(link_factory(control.target)).version
 
 
 def _must_run_alone(finding: Deviation) -> bool:

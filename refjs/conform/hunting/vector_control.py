@@ -13,7 +13,7 @@ from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.reports import failures
 from refjs.conform.running.interpreter import step_index_from_location
-from refjs.conform.running.run import AS_CONTROL, BY_CHANCE, NOT_ON_CONTROL, Outcome, Report, Verdict
+from refjs.conform.running.run import AS_CONTROL, BY_CHANCE, INTERRUPTED, NOT_ON_CONTROL, Outcome, Report, Verdict
 from refjs.conform.traces.builder import Case
 from refjs.core.lazy_dataclass import dataclass
 from refjs.search.confirmation import Counts, Side
@@ -94,6 +94,11 @@ class VectorControl:
             return outcome
         reason = BY_CHANCE if vector in doubted else AS_CONTROL
         return replace(outcome, verdict=Verdict.EXPECTED, reason=reason, failure=None, failures=[])
+
+
+def skip_uncompared_failures(outcomes: Sequence[Outcome]) -> list[Outcome]:
+    """Return the outcomes of a run that ended before the control could show which failures are new."""
+    return [Outcome(each.entry, Verdict.SKIPPED, INTERRUPTED) if each.failures else each for each in outcomes]
 
 
 def _run_by_id(run: RunVectors, entries: Sequence[Entry]) -> Mapping[str, Outcome]:

@@ -7,11 +7,13 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from refjs.conform.language.matching import Json
-from refjs.conform.running.run import LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
+from refjs.conform.running.run import INTERRUPTED, LOST, NO_TIME, NOT_ON_CONTROL, Report, Verdict
+from refjs.conform.scorecard import Row
 from refjs.support.wording import format_count
 
 _DROPPED_MAX: Final = 0.1
 """The share of a search's traces, or of one kind of vector, that may stay undecided in a run that passes."""
+_MISSED: Final = (NO_TIME, LOST, INTERRUPTED)
 
 
 class Searched(NamedTuple):
@@ -49,16 +51,21 @@ class Coverage(NamedTuple):
         return {**self._asdict(), "searches": searches, "doubts": list(self.doubts)}
 
 
-def measure_coverage(verdicts: Report | None, searches: Sequence[Searched], doubts: Sequence[str]) -> Coverage:
-    """Return what a run has examined. ``doubts`` are the reasons against a pass that the caller already knows."""
+def measure_coverage(
+    verdicts: Report | None, searches: Sequence[Searched], doubts: Sequence[str], rows: Sequence[Row] = ()
+) -> Coverage:
+    """Return what a run has examined. ``doubts`` are the reasons against a pass that the caller already knows.
+
+    The numbers of vectors come from the scorecard's ``rows``, so that a report has only one total.
+    """
     outcomes = [] if verdicts is None else verdicts.outcomes
     ran = Counter(each.entry.vector.required_server_control for each in outcomes if each.verdict is not Verdict.SKIPPED)
-    missed = Counter(each.entry.vector.required_server_control for each in outcomes if each.reason in (NO_TIME, LOST))
+    missed = Counter(each.entry.vector.required_server_control for each in outcomes if each.reason in _MISSED)
     found = list(doubts)
     for need, count in missed.items():
         if count > _DROPPED_MAX * (count + ran[need]):
-            kind = "" if need is None else f" that need {need}"
-            found.append(f"Only {ran[need]:,} of {count + ran[need]:,} vectors{kind} ran.")
+            kind = "" if need is None else f" that need{'s' * (count == 1)} {need}"
+            found.append(f"{format_count(count, 'vector')}{kind} did not run.")
     if unmatched := sum(each.reason == NOT_ON_CONTROL for each in outcomes):
         found.append(f"The control could not run {format_count(unmatched, 'vector')} that failed.")
     merged = _merge_searches(searches)
@@ -69,7 +76,7 @@ def measure_coverage(verdicts: Report | None, searches: Sequence[Searched], doub
             found.append(f"{search.undecided:,} of {search.examined:,} traces {search.kind} stayed undecided.")
     if not merged and not ran:
         found.append("No test ran.")
-    return Coverage(merged, ran.total(), missed.total(), found)
+    return Coverage(merged, sum(row.passed + row.failed for row in rows), sum(row.blocked for row in rows), found)
 
 
 def _merge_searches(searches: Sequence[Searched]) -> list[Searched]:

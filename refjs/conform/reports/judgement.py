@@ -50,6 +50,7 @@ class Judgement(NamedTuple):
     coverage: Coverage
     control: str = ""
     """The command that starts the control, without secrets."""
+    control_version: str = ""
     fixes: Sequence[Deviation] = ()
     """The probable fixes, which do not fail the run."""
     is_random_only: bool = False
@@ -82,7 +83,10 @@ class Judgement(NamedTuple):
     def describe_verdict(self) -> list[str]:
         """Return the sentences that end every report: what was examined, and the verdict with its reasons."""
         sentences = [self.coverage.describe()]
-        if self.coverage.searches and not self.control:
+        if self.control:
+            version = f", version {self.control_version}" if self.control_version else ""
+            sentences.append(f"The control was {self.control}{version}.")
+        elif self.coverage.searches:
             sentences.append("This hunt lists differences from refjs. To gate a change, pass --control.")
         standard = "the control" if self.control else "refjs"
         summaries = {"passed": f"no new difference from {standard}", "failed": f"the server differs from {standard}"}
@@ -116,10 +120,11 @@ def evaluate_results(
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _apply_baseline_to_verdicts(results.verdicts, findings, strict=strict)
     new = [each for each in failing if not _is_unconfirmed(each)]
-    doubts = [*results.doubts, "The run was interrupted."] if results.interrupted else results.doubts
+    doubts = [*map(secrets.redact, results.doubts), *(["The run was interrupted."] if results.interrupted else [])]
     fixes = [redact_failure(each, secrets) for each in results.fixes if strict or each.imitation is None]
     with catch_and_record_errors(results.errors, "grouping the probable fixes"):
         fixes = group_into_findings(fixes, None)
+    card = None if verdicts is None else scorecard_of(verdicts, new, wanted)
     return Judgement(
         target=redacted_target_name(results.url, results.start),
         new=new,
@@ -128,12 +133,15 @@ def evaluate_results(
         excused=excused,
         known=[redact_failure(each, secrets) for each in results.known],
         verdicts=verdicts,
-        card=None if verdicts is None else scorecard_of(verdicts, new, wanted),
+        card=card,
         untried=[secrets.redact(each) for each in results.untried],
         errors=(),
         random_traces=results.random_traces,
-        coverage=measure_coverage(verdicts, results.searches, [secrets.redact(each) for each in doubts]),
+        coverage=measure_coverage(verdicts, results.searches, doubts, card.rows if card else ()),
+            verdicts, results.searches, [*map(secrets.redact, doubts)], card.rows if card else ()
+        ),
         control=redact_command(results.control or ""),
+        control_version=secrets.redact(results.control_version),
         fixes=fixes,
         is_random_only=results.is_random_only,
     ).with_errors(unique_internal_errors_json(results))

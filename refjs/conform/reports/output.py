@@ -173,6 +173,7 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     described |= {name: [finding_json(each, scripts.get(each.id)) for each in found] for name, found in lists.items()}
     notes = {"random_traces": judged.random_traces, "untried": judged.untried, "internal_errors": judged.errors}
     described |= {"verdict": judged.verdict, "coverage": judged.coverage.as_json(), "control": judged.control or None}
+    described["control_version"] = judged.control_version or None
     return json.dumps({**described, **notes}, indent=2) + "\n"
 
 

@@ -78,7 +78,7 @@ def render_html_report(judged: Judgement, scripts: Mapping[str, Scripts]) -> str
     ]
     sections += [(heading, list(found)) for heading, found in others.items() if found]
     findings = [each for _, found in sections for each in found]
-    skipped = {} if judged.verdicts is None else count_skipped_by_reason(judged.verdicts)
+    skipped = {} if judged.verdicts is None else count_skipped_by_reason(judged.verdicts.outcomes)
     untried = [f"{format_count(count, 'vector')} {label}." for label, count in skipped.items()]
     return render_page(
         "server.html",

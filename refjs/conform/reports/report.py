@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from rich.console import Console
@@ -18,6 +19,7 @@ from refjs.conform.running.run import (
     BLOCKED,
     BROKEN,
     IMITATION,
+    INTERRUPTED,
     LOST,
     NEEDS_LOGIN,
     NO_LEVEL,
@@ -52,6 +54,7 @@ _SKIP_LABELS: Final = {
     NO_LOGIN: "incompatible with the login",
     NEEDS_LOGIN: "needing a login",
     NO_TIME: "beyond the --budget",
+    INTERRUPTED: "after the interruption",
     BROKEN: "after an internal error",
     LOST: "after the server became unreachable",
 }
@@ -92,20 +95,22 @@ def print_scorecard_and_skips(console: Console, report: Report, card: Scorecard,
             if each.reason and each.reason != IMITATION:
                 line = f"{each.verdict.value:9} {each.entry.vector.id:18} {each.entry.path}: {each.reason}"
                 console.print(escape_control_chars(line), style="dim", soft_wrap=True)
-    skipped = count_skipped_by_reason(report)
-    if skipped:
-        reasons = ", ".join(f"{count:,} {label}" for label, count in skipped.most_common())
-        hint = "" if verbose else " (--verbose lists them)"
-        console.print(
-            f"Skipped {format_count(skipped.total(), 'vector')}: {reasons}{hint}.",
-            style="dim",
-            soft_wrap=True,
-        )
+    for sentence in describe_skipped_vectors(report):
+        console.print(f"{sentence}{'' if verbose else ' (--verbose lists them)'}.", style="dim", soft_wrap=True)
 
 
-def count_skipped_by_reason(report: Report) -> Counter[str]:
+def describe_skipped_vectors(report: Report) -> Iterator[str]:
+    """Yield a clause for the skipped vectors that count towards the total, and one for those that do not apply."""
+    for is_applicable, text in ((True, "Did not run {}: {}"), (False, "Skipped {} that did not apply: {}")):
+        skipped = count_skipped_by_reason(each for each in report.outcomes if each.is_applicable is is_applicable)
+        if skipped:
+            reasons = ", ".join(f"{count:,} {label}" for label, count in skipped.most_common())
+            yield text.format(format_count(skipped.total(), "vector"), reasons)
+
+
+def count_skipped_by_reason(outcomes: Iterable[Outcome]) -> Counter[str]:
     """Count the skipped vectors under labels such as ``needing --start``."""
-    return Counter(_label_for_skip_reason(each.reason) for each in report.outcomes if each.verdict is Verdict.SKIPPED)
+    return Counter(_label_for_skip_reason(each.reason) for each in outcomes if each.verdict is Verdict.SKIPPED)
 
 
 def _label_for_skip_reason(reason: str) -> str:

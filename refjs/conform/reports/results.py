@@ -27,6 +27,7 @@ class Results:
     start: str | None = None
     control: str | None = None
     """The command that starts the control. If it is set, each failure is a difference from that server."""
+    control_version: str = ""
     jobs: int = 8
     deadline: float = float("inf")
     """The monotonic time after which no further reproduction starts."""

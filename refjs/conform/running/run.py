@@ -30,6 +30,7 @@ from refjs.support.internal_error import InternalError, catch_and_record_errors
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
+INTERRUPTED: Final = "not run: the run was interrupted"
 AS_CONTROL: Final = "the control fails in the same way"
 BY_CHANCE: Final = "the difference from the control did not repeat"
 NOT_ON_CONTROL: Final = "not compared: the vector failed, and the control could not run it"
@@ -38,6 +39,7 @@ NEEDS_LOGIN: Final = "not run: the vector applies only to a server that requires
 NO_LEVEL: Final = "not run: the server lacks the level "
 BLOCKED: Final = "not run: the vector relies on the failed vector "
 BROKEN: Final = "not run: refjs had an internal error"
+_UNFINISHED: Final = (LOST, NO_TIME, INTERRUPTED, NOT_ON_CONTROL, BLOCKED, BROKEN)
 IMITATION: Final = "differs from nats-server only in ways that no official client acts on"
 """The reason for the verdict ``deviates`` if a vector checks a MUST rule."""
 
@@ -81,6 +83,11 @@ class Outcome:
     names: Scope = field(default_factory=dict)
     """The values of the vector's ``{{name}}`` variables at the end of the run."""
 
+    @property
+    def is_applicable(self) -> bool:
+        """Whether the vector ran or should have run. The total in every report is the number of such vectors."""
+        return self.verdict is not Verdict.SKIPPED or self.reason.startswith(_UNFINISHED)
+
 
 @final
 @dataclass(slots=True)
@@ -102,6 +109,14 @@ class Report:
     def count(self, *verdicts: Verdict) -> int:
         """Return how many vectors ended with one of ``verdicts``."""
         return sum(outcome.verdict in verdicts for outcome in self.outcomes)
+
+
+class RunInterrupt(KeyboardInterrupt):
+    """Ctrl-C has ended a run of vectors. In ``report``, the vectors that had not finished are skipped."""
+
+    def __init__(self, report: Report) -> None:
+        super().__init__()
+        self.report = report
 
 
 def with_deviations_as_failures(report: Report, baseline: Mapping[str, str] | None = None) -> Report:
@@ -182,17 +197,21 @@ def run(  # noqa: PLR0913 (many independent options)
     that release instead of the version that it reports.
 
     Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector uses a variable that it
-    never saved.
+    never saved. Raises ``RunInterrupt`` after Ctrl-C.
     """
     runner = _Runner(connect, probe_version_and_features(connect, release), salt, baseline or {}, pool, on_done)
     exclusive: list[Entry] = []
     ordinary = list(_split_off_exclusive_vectors(entries, exclusive))
     more = _split_off_exclusive_vectors(_yield_vectors_until_error(more, runner.errors), exclusive)
-    if jobs == 1 and pool is None:
-        checked = [runner.check(entry) for entry in chain(ordinary, more)]
-    else:
-        checked = runner.rerun_failed_vectors(_run_vectors_concurrently(runner.check, ordinary, more, jobs, pool))
-    checked += map(runner.run_exclusive_vector, exclusive)
+    try:
+        if jobs == 1 and pool is None:
+            checked = [runner.check(entry) for entry in chain(ordinary, more)]
+        else:
+            checked = runner.rerun_failed_vectors(_run_vectors_concurrently(runner.check, ordinary, more, jobs, pool))
+        checked += map(runner.run_exclusive_vector, exclusive)
+    except KeyboardInterrupt:
+        so_far = {id(each): Outcome(each, Verdict.SKIPPED, INTERRUPTED) for each in entries} | runner.finished
+        raise RunInterrupt(Report(target, runner.profile, [*so_far.values()], errors=runner.errors)) from None
     positions = {id(entry): number for number, entry in enumerate(entries)}
     return runner.build_report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
 
@@ -209,6 +228,8 @@ class _Runner:
     pool: ServerPool | None
     on_done: Callable[[], None]
     errors: list[InternalError] = field(default_factory=list)
+    finished: dict[int, Outcome] = field(default_factory=dict)
+    """The latest outcome of each vector that has run, by the identity of its entry."""
     _timeouts: TimeoutTracker = field(default_factory=TimeoutTracker)
     _liveness: Liveness = field(init=False)
     _tokens: set[str] = field(default_factory=set)
@@ -240,6 +261,7 @@ class _Runner:
             self._liveness.record_result_and_probe(outcome.failure)
             if "jetstream" in vector.features and outcome.verdict is not Verdict.SKIPPED:
                 self._tokens.add(derive_unique_name_prefix(salt))
+        self.finished[id(entry)] = outcome
         if not time:
             self.on_done()
         return outcome
