@@ -138,8 +138,6 @@ def evaluate_results(
         errors=(),
         random_traces=results.random_traces,
         coverage=measure_coverage(verdicts, results.searches, doubts, card.rows if card else ()),
-            verdicts, results.searches, [*map(secrets.redact, doubts)], card.rows if card else ()
-        ),
         control=redact_command(results.control or ""),
         control_version=secrets.redact(results.control_version),
         fixes=fixes,
