@@ -69,7 +69,7 @@ def parse_exports(value: Value | None, notes: Notes) -> Exports:
 def parse_imports(value: Value | None, notes: Notes) -> Imports:
     """Parse an array of imports."""
     found = Imports()
-    services: dict[str, ServiceImport] = {}
+    services: dict[tuple[str, str], ServiceImport] = {}
     for item in _parse_array_of_maps(value, notes, "Import"):
         _parse_import(item, notes, found, services)
     return found
@@ -219,7 +219,7 @@ def _parse_latency_sampling(value: Value, notes: Notes) -> int:
 # -- imports -----------------------------------------------------------------------------------------------------------
 
 
-def _parse_import(value: Value, notes: Notes, found: Imports, services: dict[str, ServiceImport]) -> None:
+def _parse_import(value: Value, notes: Notes, found: Imports, services: dict[tuple[str, str], ServiceImport]) -> None:
     block = Block(value, notes)
     stream, service = block.take_field("stream"), block.take_field("service")
     to, prefix, share = block.take_string("to"), block.take_string("prefix"), block.take_bool("share")
@@ -247,10 +247,10 @@ def _parse_import(value: Value, notes: Notes, found: Imports, services: dict[str
 
 
 def _register_unique_service_import(
-    wanted: ServiceImport, value: Value, notes: Notes, services: dict[str, ServiceImport]
+    wanted: ServiceImport, value: Value, notes: Notes, services: dict[tuple[str, str], ServiceImport]
 ) -> None:
     local = wanted.to or wanted.subject
-    before = services.setdefault(local, wanted)
+    before = services.setdefault((wanted.account, local), wanted)  # A request goes to every exporting account.
     if before is not wanted:
         notes.add_error(
             value.location,
