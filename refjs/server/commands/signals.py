@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +20,7 @@ _SIGNALS: Final = {
     "term": signal.SIGTERM,
 }
 _PROCESSES: Final = Path("/proc")
+_LIST_PROCESSES: Final = ("ps", "-A", "-ww", "-o", "pid=", "-o", "args=")
 _PROGRAM: Final = "nats-server"
 
 
@@ -58,7 +61,11 @@ def _resolve_pid(process: str) -> int:
 
 
 def _find_only_server_pid() -> int:
-    pids = [pid for pid in _list_all_process_ids() if pid != os.getpid() and _is_nats_server_process(pid)]
+    try:
+        commands = _read_commands_from_proc() or _read_commands_from_ps()
+    except (OSError, subprocess.SubprocessError) as error:
+        raise SignalError("unable to resolve pid, try providing one") from error
+    pids = sorted(pid for pid, words in commands.items() if pid != os.getpid() and _is_server_command(words))
     if not pids:
         raise SignalError("no nats-server processes running")
     if len(pids) > 1:
@@ -67,20 +74,39 @@ def _find_only_server_pid() -> int:
     return pids[0]
 
 
-def _list_all_process_ids() -> list[int]:
-    try:
-        return sorted(int(entry.name) for entry in _PROCESSES.iterdir() if entry.name.isdigit())
-    except OSError as error:
-        raise SignalError("unable to resolve pid, try providing one") from error
+def _read_commands_from_proc() -> dict[int, list[str]]:
+    """Return the arguments of each process by its ID, or nothing on a system without Linux's ``/proc``."""
+    commands: dict[int, list[str]] = {}
+    for entry in _PROCESSES.glob("[0-9]*"):
+        with suppress(OSError):  # The process has ended.
+            commands[int(entry.name)] = os.fsdecode((entry / "cmdline").read_bytes()).split("\0")
+    return commands
 
 
-def _is_nats_server_process(pid: int) -> bool:
-    """Return whether the process is named ``nats-server`` or is running ``refjs serve``."""
-    try:
-        words = (_PROCESSES / str(pid) / "cmdline").read_bytes().decode(errors="replace").split("\0")
-    except OSError:
-        return False
+def _read_commands_from_ps() -> dict[int, list[str]]:
+    """Return the arguments of each process by its ID. A slim Linux container has no ``ps``, but macOS does."""
+    listed = subprocess.run(_LIST_PROCESSES, capture_output=True, check=True, timeout=30).stdout  # noqa: S603 - a constant
+    rows = [line.split() for line in os.fsdecode(listed).splitlines()]
+    return {int(row[0]): _rejoin_paths(row[1:]) for row in rows if row[1:] and row[0].isdecimal()}
+
+
+def _rejoin_paths(words: list[str]) -> list[str]:
+    """Rejoin the paths of the program and of its script, because ``ps`` does not quote their spaces."""
+    words = list(words)
+    for at in (0, 1):
+        if words[at:] and words[at].startswith("/"):
+            ends = (end for end in range(at + 1, len(words) + 1) if os.path.isfile(" ".join(words[at:end])))  # noqa: PTH113 - never raises
+            end = next(ends, at + 1)
+            words[at:end] = [" ".join(words[at:end])]
+    return words
+
+
+def _is_server_command(words: list[str]) -> bool:
+    """Return whether the arguments start ``nats-server`` or ``refjs serve``."""
+    if any(word.lstrip("-").partition("=")[0] in ("signal", "sl") for word in words[1:] if word.startswith("-")):
+        return False  # A wrapper that has started this command, such as ``uvx refjs serve --signal``, is no server.
     names = [Path(word).name for word in words]
-    if names[0] == _PROGRAM or (_PROGRAM in names[1:2] and names[0].startswith("python")):
+    # The interpreter of a framework build on macOS is named ``Python``.
+    if names[0] == _PROGRAM or (_PROGRAM in names[1:2] and names[0].lower().startswith("python")):
         return True
     return "serve" in words and ("refjs" in names[:2] or words[1:3] == ["-m", "refjs"])
