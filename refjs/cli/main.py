@@ -165,6 +165,7 @@ def _install_startup_signal_handlers() -> None:
 def _run_subcommand(name: str, words: list[str]) -> int:
     """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
+    importlib.import_module("refjs.support.open_files").raise_open_file_limit()
     is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
     module = importlib.import_module("refjs.libraries.command" if is_client_suite else command.module)
     if name == SERVE:

@@ -19,6 +19,7 @@ from refjs.core.wire import encode
 from refjs.core.wire.client import MsgReceived
 from refjs.core.wire.operations import Connect, Subscribe, Unsubscribe
 from refjs.core.wire.parser import Parser
+from refjs.support.open_files import raise_open_file_limit
 
 HOST: Final = "127.0.0.1"
 _ACCEPT_ITERATIONS: Final = 3
@@ -134,6 +135,7 @@ class Proxy:
 
     async def start_listening(self) -> str:
         """Start listening, and return the URL."""
+        raise_open_file_limit()  # Each client takes two sockets.
         self._listener = await asyncio.start_server(self._accept_client, HOST, 0)
         return f"nats://{HOST}:{self._listener.sockets[0].getsockname()[1]}"
 

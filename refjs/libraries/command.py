@@ -21,7 +21,6 @@ from refjs.libraries.scenarios import SuiteError, random_multi_fault_scenarios, 
 from refjs.libraries.session import Limits
 from refjs.libraries.suite import Suite
 from refjs.search.run import SearchRun
-from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.support.exit_codes import Exit
 from refjs.support.vocabulary import STANDARD_OUTPUT, write_json
 
@@ -51,7 +50,6 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
         return Exit.PASSED
     limits = Limits(recovery=args.stall_after, margin=args.slow_after)
     suite = Suite(_split_driver_command(args.driver), args.jobs, args.start, limits)
-    raise_open_file_limit()
     with SearchRun(args.budget) as search:
         with search.playing(
             "Playing scenarios", len(scenarios) if args.budget is None else None, unit="scenarios"

@@ -42,7 +42,7 @@ from refjs.server.connection import SocketConnection
 from refjs.server.current_config import ConnectionSettings
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
-from refjs.server.machine.descriptors import connection_capacity
+from refjs.server.machine.descriptors import make_room_for_connections
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_thread import SyncThread
 from refjs.server.paused_publishers import PausedPublishers
@@ -135,7 +135,7 @@ class EventLoop:
         self._leaving: deque[ConnectionClosed] = deque()
         self.takes_leafs = False
         """Whether the server has a leaf node listener. If so, leaf nodes may also connect over WebSocket."""
-        self._room = connection_capacity()
+        self._room = make_room_for_connections()
         self._last_id = 0
         self.cluster: cluster.Node | None = None
         """The core of a clustered server, or None on a standalone server."""

@@ -27,7 +27,6 @@ from refjs.server.commands.flags import Values
 from refjs.server.event_loop import NO_FILE
 from refjs.server.listen import Sockets, StartError
 from refjs.server.log.logs import Log
-from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.server.machine.loop import run_loop
 from refjs.server.server import Server
 from refjs.server.settings.check import check
@@ -90,7 +89,6 @@ def set_up_process_and_run(options: ServerOptions, main: Callable[[Log], Corouti
     except OSError as error:
         sys.stderr.write(f"error opening file: {_format_go_style_open_error(options.log_file, error)}\n")
         return CANNOT_START
-    raise_open_file_limit()
     gc.freeze()  # Exclude the imported modules from garbage collection.
     gc.set_threshold(*_COLLECTIONS)
     gc.enable()
