@@ -44,8 +44,6 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
     """The ID in reports and baselines. It depends only on the test and the kind of difference."""
     rules: Sequence[str]
     """The IDs of the rules that the failed test checks, with the most relevant rule first."""
-    guessed: bool = False
-    """Whether ``rules`` came from a keyword search, because a random trace checks no particular rule."""
     title: str
     """The title of the vector or generated case, or an empty string for a random trace."""
     severity: Severity = Severity.APPLICATION

@@ -53,7 +53,7 @@ def add_target_and_scorecard_flags(parser: argparse.ArgumentParser) -> None:
     names = ", ".join(Level)
     level = f"test only these comma-separated levels, and fail if the server lacks one (repeatable): {names}"
     add("--level", type=_parse_levels, action="extend", default=[], metavar="LEVELS", help=level)
-    add("--markdown", type=Path, metavar="FILE", help="write the scorecard as Markdown")
+    add("--markdown", type=Path, metavar="FILE", help="write the scorecard and the findings as Markdown")
     add("--badge", type=Path, metavar="FILE", help=BADGE_HELP)
     add_login_and_tls_flags(parser)
 

@@ -147,14 +147,14 @@ class Scorecard(NamedTuple):
 
     def as_markdown(self) -> str:
         """Return the scorecard as a Markdown section."""
-        server = _escape_markdown(self.server)
+        server = escape_markdown(self.server)
         lines = [
             [name.capitalize() for name in _COLUMNS],
             ["---"] * 2 + ["---:"] * 4,
             *(row.cells for row in self.rows),
         ]
         table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
-        notes = "".join(f"\n{_escape_markdown(note)}\n" for note in (*self.notes, *self.summary))
+        notes = "".join(f"\n{escape_markdown(note)}\n" for note in (*self.notes, *self.summary))
         return f"## {_LABEL}\n\n{self.subject}: {server}\n\n{table}\n{self.score_sentence}\n{notes}"
 
     def as_json(self) -> dict[str, Json]:
@@ -224,7 +224,8 @@ def _describe_unformed_cluster(report: Report) -> Iterator[str]:
             )
 
 
-def _escape_markdown(text: str) -> str:
+def escape_markdown(text: str) -> str:
+    """Return ``text`` in a form that Markdown shows literally, on one line."""
     return _MARKUP.sub(r"\\\g<0>", escape_control_chars(text))
 
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
+import ast
 import json
 import os
-import shlex
 import socket
 import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -28,19 +27,16 @@ from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.harm import describe_finding, describe_harm
 from refjs.conform.reports.judgement import evaluate_results
 from refjs.conform.reports.results import Results
-from refjs.conform.reports.scripts import other_forms
-from refjs.conform.reports.steps import describe_steps_to_failure
+from refjs.conform.reports.scripts import write_scripts
 from refjs.conform.running.run import AS_CONTROL, Outcome, Report, Verdict
 from refjs.conform.scorecard import Result, scorecard_of
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import TraceDeviation
-from refjs.conform.traces.trace import Disrupt, FormCluster, Operate, Request, Trace
+from refjs.conform.traces.trace import Request, Trace
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
-from refjs.testing import InProcessServer
-from tests.conform.foreign import HARMFUL, Proxy
-from tests.conform.helpers import disguised, failure_of
+from tests.conform.helpers import failure_of
 from tests.support import toolchains
 
 _FORMATS = ("json", "junit", "html", "markdown", "badge")
@@ -65,14 +61,6 @@ def _fail_at(played: Trace, mismatch: Mismatch, counts: Counts | None = None) ->
     ours, theirs = ({mismatch.lane: [{"json": {"seq": each}}]} for each in (mismatch.ours, mismatch.theirs))
     finding = TraceDeviation(played, mismatch, ours, theirs, counts=counts)
     return failures.failures_from_trace_deviation(finding, Case("", "", (), played))[0]
-
-
-def _run_program(source: str, argument: str) -> tuple[int, str]:
-    """Run a program without site-packages, so that it cannot import refjs."""
-    command = [sys.executable, "-I", "-S", "-c", source, argument]
-    ran = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
-    assert "Traceback" not in ran.stderr
-    return ran.returncode, ran.stdout
 
 
 def test_bug_that_three_requests_show_is_one_finding_with_its_harm_as_headline() -> None:
@@ -170,7 +158,8 @@ def test_unreachable_server_gives_a_junit_file_with_an_error(command: str, tmp_p
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         url = f"nats://me:s3cret-word@127.0.0.1:{closed.getsockname()[1]}"
-        assert main(["conform", command, url, "--junit", str(path)]) == 3
+        assert main(["conform", command, url, "--junit", str(path), f"--markdown={tmp_path / 'md'}"]) == 3
+    assert (tmp_path / "md").read_text().startswith("**Inconclusive.** No test ran. Cannot connect")
     assert (ET.parse(path).getroot().get("errors"), "s3cret" in path.read_text()) == ("1", False)
 
 
@@ -195,20 +184,54 @@ def test_text_of_a_vector_stays_text_in_its_reproductions() -> None:
     ]
     test = vector.build_vector_from_json({"id": "A/1", "title": text, "requirements": ["A"], "steps": steps})
     failure = Deviation(rules=[], title=text, test=test, lane="steps[2]", place="(request)", expected=text, came=text)
-    program = other_forms(replace(failure, severity=Severity.SECURITY), DEFAULT).program
-    main_code = next(each for each in compile(program, "", "exec").co_consts if getattr(each, "co_name", "") == "main")
-    assert (text in main_code.co_consts, "marker" in main_code.co_names, "\x1b" in program) == (True, False, False)
+    program = write_scripts(replace(failure, severity=Severity.SECURITY), None).reproduction
+    nodes = list(ast.walk(ast.parse(program)))
+    assert text in [each.value for each in nodes if isinstance(each, ast.Constant)]
+    assert {each.id for each in nodes if isinstance(each, ast.Name)} == {"TEST", "SystemExit", "reproduce"}
+    assert "\x1b" not in program
 
 
-def test_program_for_a_vector_exits_with_1_only_on_the_faulty_server() -> None:
-    """It needs neither refjs nor a client library, and deletes its stream."""
-    [failure] = failures.of_vectors(disguised(["STR-DUP-001/1"], HARMFUL["duplicates not flagged"]), {})[:1]
-    program = other_forms(failure, DEFAULT).program
-    with InProcessServer() as server, Proxy(server.url, HARMFUL["duplicates not flagged"]) as faulty:
-        results = [_run_program(program, each.url) for each in (faulty, server)]
-    assert [code for code, _ in results] == [1, 0]
-    assert "duplicate\n    got:      'nothing'\n    expected: True" in results[0][1]
-    assert _run_program(program, server.url)[0] == 3
+def _hunt_with_results(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *found: Deviation) -> dict[str, str]:
+    """Return the reports of a gate that has found these failures."""
+    monkeypatch.setattr(Hunt, "run", lambda self, _: self.results.failures.extend(found))
+    monkeypatch.setattr("refjs.conform.hunting.command.read_control_version", lambda _: "2.99.1")
+    (tmp_path / "known").write_text('{"fixed-long-ago": ""}')
+    names = ("markdown", "html", "json", "junit")
+    flags = [f"--{name}={tmp_path / name}" for name in names]
+    assert main(["conform", "hunt", "--start=new", "--control=old", f"--baseline={tmp_path / 'known'}", *flags]) == 1
+    return {name: (tmp_path / name).read_text() for name in names}
+
+
+def test_markdown_report_has_each_finding_with_steps_and_a_short_reproduction(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The summary of a CI job is all that the author of a pull request sees."""
+    played = Trace(steps=[Request(at=0, lane="a", subject="$JS.API.STREAM.LIST", json={"offset": -1})], end=0)
+    crash = failures.failure_from_crash(played, "", "The process exited with code 2.\npanic: ```\n<img>")
+    texts = _hunt_with_results(monkeypatch, tmp_path, crash, _return_purged_message())
+    markdown = texts["markdown"]
+    assert "#### 1. The server crashed after STREAM.LIST with offset -1." in markdown
+    assert "#### 2. Purged messages return after the server is killed." in markdown
+    assert "  4. Kill the server and start it again." in markdown
+    assert "````text\nThe process exited with code 2.\npanic: ```\n<img>\n````" in markdown
+    for finding in json.loads(texts["json"])["deviations"]:
+        assert list(finding["scripts"]) == ["commands", "reproduction"]
+        for script in finding["scripts"].values():
+            assert script in markdown
+            assert 0 < script.count("\n") < 25
+    assert texts["html"].count("<button class=copy>") == 4
+
+
+def test_every_report_names_the_control_and_the_unmatched_baseline_entries(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """JUnit has no place for baseline entries."""
+    texts = _hunt_with_results(monkeypatch, tmp_path, _return_purged_message())
+    reported = json.loads(texts.pop("json"))
+    assert (reported["control"], reported["control_version"]) == ("old", "2.99.1")
+    assert all("The control was old, version 2.99.1." in text for text in texts.values())
+    assert reported["unmatched"] == ["fixed-long-ago"]
+    assert all("fixed-long-ago" in texts[name] for name in ("markdown", "html"))
 
 
 def _fail_known_trace(name: str) -> Deviation:
@@ -228,16 +251,6 @@ def _fail_known_trace(name: str) -> Deviation:
 
 @pytest.mark.long
 @pytest.mark.peer("2.15.4")
-@pytest.mark.parametrize("name", ["sealed-markers", "mirror-skips-before-refusal"])
-def test_program_with_a_kill_or_a_set_up_exits_with_1_only_on_nats_server(name: str, nats_server_binary: Path) -> None:
-    """The program starts each server itself."""
-    program = other_forms(_fail_known_trace(name), DEFAULT).program
-    commands = shlex.quote(str(nats_server_binary)), f"{shlex.quote(sys.executable)} -m refjs serve"
-    assert [_run_program(program, each)[0] for each in commands] == [1, 0]
-
-
-@pytest.mark.long
-@pytest.mark.peer("2.15.4")
 @pytest.mark.needs("go")
 def test_commands_with_a_kill_print_the_wrong_value(nats_server_binary: Path, tmp_path: Path) -> None:
     """The last response has the value that the script's comment names."""
@@ -251,23 +264,7 @@ def test_commands_with_a_kill_print_the_wrong_value(nats_server_binary: Path, tm
         "HOME": str(tmp_path),
         "TMPDIR": str(tmp_path),
     }
-    script = other_forms(_fail_known_trace("sealed-markers"), DEFAULT).commands
+    script = write_scripts(_fail_known_trace("sealed-markers"), None).commands
     ran = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=60, check=True)
     assert "`config.deny_purge` was false" in script
     assert '"deny_purge":false' in ran.stdout.strip().splitlines()[-1]
-
-
-@pytest.mark.slow
-@pytest.mark.peer("2.15.4")
-def test_program_for_a_cluster_performs_the_steps_that_the_report_names(nats_server_binary: Path) -> None:
-    """The finding expects the leader n2 after n2 was killed, so a correct cluster shows the difference."""
-    create = Request(at=0, lane="a", subject="$JS.API.STREAM.CREATE.%S", json={"name": "%S", "num_replicas": 3})
-    lead = Operate(at=0, lane="b", action="lead", stream="%S", server="n2")
-    info = Request(at=0, lane="i", subject="$JS.API.STREAM.INFO.%S")
-    codes = []
-    for faults in ([], [Disrupt(at=0, lane="c", fault="kill", server="n2")]):
-        played = Trace(steps=[FormCluster(at=0), create, lead, *faults, info], end=0)
-        failure = Deviation(rules=[], title="", trace=played, lane="i", place="[0].json.cluster.leader", expected="n2")
-        codes.append(_run_program(other_forms(failure, DEFAULT).program, shlex.quote(str(nats_server_binary)))[0])
-    assert codes == [0, 1]
-    assert describe_steps_to_failure(failure)[2:4] == ["Make n2 the leader of stream S.", "Kill n2."]

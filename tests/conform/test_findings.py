@@ -239,13 +239,14 @@ def test_reworded_errors_are_one_finding() -> None:
     assert finding.explains > 5
 
 
-def test_rule_cited_for_a_random_trace_is_marked_as_a_guess() -> None:
-    """The rule is also a guess if a generated case has shrunk to a trace that is unrelated to its own rule."""
+def test_trace_cites_no_rule_unless_its_own_rule_mentions_the_symptom() -> None:
+    """A random trace has no rule, and a case can shrink to a trace that is unrelated to its own rule."""
     trace = _purged(keep=1)
-    for rules in ((), ("CON-PAU-001",)):
-        failure = failure_of(trace, _state(messages=3), Case("", "", rules, trace))
-        assert (failure.rules[0], failure.guessed) == ("STR-PRG-006", True)
-    assert not failure_of(trace, _state(messages=3), Case("", "", ("STR-PRG-006",), trace)).guessed
+    cited = [
+        failure_of(trace, _state(messages=3), Case("", "", rules, trace)).rules
+        for rules in ((), ("CON-PAU-001",), ("CON-PAU-001", "STR-PRG-006"))
+    ]
+    assert cited == [[], [], ["STR-PRG-006"]]
 
 
 # ---------------------------------------------------------------------------------------- severity and sentences

@@ -194,16 +194,15 @@ def test_a_wrong_initial_ack_floor_is_one_finding_for_all_start_positions() -> N
     assert [len(each.failures) for each in group_into_findings(failures)] == [3]
 
 
-def test_rule_not_mentioning_the_wrong_field_is_marked_as_a_guess() -> None:
+def test_rule_not_mentioning_the_wrong_field_is_not_cited() -> None:
     """The rule of the generated case shares only a setting with the trace."""
     [finding] = group_into_findings([_wrong_floor("CON-POS-004", deliver_policy="by_start_sequence", opt_start_seq=2)])
-    assert finding.guessed
-    assert "CON-POS-004" in finding.rules
+    assert finding.rules == []
     [finding] = group_into_findings([_wrong_floor("CON-POS-008", deliver_policy="new")])
-    assert (finding.rules[0], finding.guessed) == ("CON-POS-008", False)
+    assert finding.rules == ["CON-POS-008"]
 
 
-def test_rule_about_the_failed_request_is_not_marked_as_a_guess() -> None:
+def test_rule_about_the_failed_request_is_cited() -> None:
     """The rule describes a reset, although it does not mention every field of the response."""
     script = Scenario()
     script.publish(3)
@@ -213,7 +212,7 @@ def test_rule_about_the_failed_request_is_not_marked_as_a_guess() -> None:
     [finding] = group_into_findings(
         [failure_of(case.trace, lambda got: got[0]["json"]["ack_floor"].update(stream_seq=0), case)]
     )
-    assert (finding.rules[0], finding.guessed) == ("CON-RST-001", False)
+    assert finding.rules == ["CON-RST-001"]
 
 
 # ----------------------------------------------------------------------------------------------------- sentences

@@ -28,7 +28,6 @@ from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped, Untried
 from refjs.conform.language import vector
 from refjs.conform.reports import failures, output, rules, scripts
-from refjs.conform.reports.as_vector import convert_to_vector
 from refjs.conform.reports.report import truncate_rule_text
 from refjs.conform.reports.steps import describe_steps_to_failure
 from refjs.conform.running.interpreter import Failure, VectorRun
@@ -67,31 +66,27 @@ def _too_many_kept() -> Deviation:
 
 
 def test_reproductions_preserve_special_characters_in_payloads() -> None:
-    """Every form of a reproduction has the payload of the trace, whatever characters are in it."""
+    """A reproduction has the payload of the trace, whatever characters are in it."""
     script = Scenario()
     text = """'a' "b" {c} {{d}} <e> \\ \n \u2028"""
     script.publish(text=text)
     script.api("STREAM.MSG.GET.%S", {"seq": 1})
     failure = failure_of(script.trace(), lambda heard: heard[0]["json"]["message"].update(seq=2))
-    forms = scripts.other_forms(failure, DEFAULT)
-    constants = [node.value for node in ast.walk(ast.parse(forms.program)) if isinstance(node, ast.Constant)]
-    assert text in constants or text.encode() in constants
-    assert "<- MSG _INBOX." in forms.wire
     assert _test_in(scripts.reproduction_script(failure, None))["trace"]["steps"][1]["text"] == text
 
 
 @pytest.mark.long
 def test_generated_repro_script_exits_one_only_on_the_faulty_server(tmp_path: Path) -> None:
-    """The program without refjs also prints the actual value next to the expected one."""
+    """The program also prints the actual value next to the expected one."""
     file = tmp_path / "shown.py"
-    file.write_text(scripts.other_forms(_too_many_kept(), DEFAULT).program)
+    file.write_text(scripts.reproduction_script(_too_many_kept(), None))
     with evening_server.running() as faulty, InProcessServer() as correct:
         ran = [
             subprocess.run([sys.executable, file, each.url], capture_output=True, timeout=60, check=False)
             for each in (faulty, correct)
         ]
     assert [each.returncode for each in ran] == [1, 0]
-    assert "state.messages\n    got:      2\n    expected: 1" in ran[0].stdout.decode()
+    assert "`state.messages` was 2 in the response to STREAM.INFO. It should have been 1." in ran[0].stdout.decode()
 
 
 def test_reproduction_exit_code_identifies_its_own_symptom() -> None:
@@ -120,7 +115,6 @@ def test_a_finding_is_reproduced_before_it_is_reported(tmp_path: Path) -> None:
         ran = subprocess.run([sys.executable, tmp_path / "program.py", faulty.url], timeout=120, check=False)
         assert reproduce(_test_in(finding["scripts"]["reproduction"]), [server.url]) == 0
     assert (code, finding["reproduced"], ran.returncode) == (1, True, 1)
-    assert "refjs" not in finding["scripts"]["program"]
 
 
 def test_unreproducible_failure_is_listed_as_unconfirmed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -137,28 +131,6 @@ def test_every_built_in_vector_can_be_embedded_in_a_reproduction() -> None:
         test = scripts.reproduce_call_argument(Deviation(rules=[], title="", test=entry.vector), None)
         assert test is not None
         assert vector.build_vector_from_json(json.loads(json.dumps(test["vector"]))) == entry.vector
-
-
-def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
-    """A pin ID arrives in a header of a response that is otherwise not checked."""
-    script = Scenario()
-    script.consumer(priority_groups=["g"], priority_policy="pinned_client")
-    script.publish(2)
-    script.pull("first", body={"batch": 1, "group": "g"})
-    script.pull("second", body={"batch": 1, "group": "g", "id": "{pin}"})
-    shortened = vector.build_vector_from_json(convert_to_vector(script.trace(), checked={"second"}))
-    assert VectorRun(BrokerLink(new_broker()), {"u": "REFJS001"}).run(shortened) is None
-
-
-def test_vector_for_a_refused_pull_checks_that_no_message_follows() -> None:
-    """The bug may be that a message follows the refusal."""
-    script = Scenario()
-    script.consumer()
-    script.pull("refused", body={"id": "nobody"})
-    script.publish()
-    steps = convert_to_vector(script.trace(), checked={"refused"})["steps"]
-    assert isinstance(steps, list)
-    assert steps[-1] == {"op": "silent", "sub": ["refused"]}
 
 
 def test_vector_steps_are_described_in_plain_words() -> None:
@@ -180,10 +152,9 @@ def test_vector_steps_are_described_in_plain_words() -> None:
 
 
 def test_a_cluster_vector_has_a_reproduction() -> None:
-    """Only the transcript is left out, because the in-process server is not a cluster."""
+    """The program needs a start command."""
     test = next(entry.vector for entry in corpus.load_vectors() if entry.vector.servers)
     failure = Deviation(rules=[], title="", test=test, lane="steps[2]")
-    assert scripts.other_forms(failure, DEFAULT).wire == ""
     assert "--start" in scripts.reproduction_script(failure, None)
 
 
@@ -270,7 +241,7 @@ def test_a_trace_may_lose_its_connection_while_it_waits_for_a_restart() -> None:
     assert (first.errors, second.errors) == ([LOST], [])
 
 
-@pytest.mark.parametrize("broken", ["other_forms", "print_findings"])
+@pytest.mark.parametrize("broken", ["write_scripts", "print_findings"])
 def test_internal_error_while_reporting_still_writes_the_reports(
     tmp_path: Path, broken: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -285,7 +256,7 @@ def test_internal_error_while_reporting_still_writes_the_reports(
     monkeypatch.setattr(output, broken, lambda *_, **__: 1 // 0)
     code, report = _run(tmp_path, "hunt", "nats://127.0.0.1:1")
     assert (code, len(report["deviations"]), len(report["internal_errors"])) == (Exit.INTERNAL_ERROR, 1, 2)
-    assert report["deviations"][0]["scripts"]["reproduction"]
+    assert bool(report["deviations"][0]["scripts"]["reproduction"]) == (broken == "print_findings")
     for text in (capsys.readouterr().out, (tmp_path / "report.html").read_text()):
         assert "internal error while hunting (ValueError: in the hunt)" in text
         assert "ZeroDivisionError" in text
@@ -319,7 +290,7 @@ def test_html_report_has_filters_and_lists_skipped_vectors(tmp_path: Path) -> No
         assert [name.partition("-")[0] for name in classes.split()] == ["level", "severity", "cause"]
         assert all(f"id={name}>" in page and f"#{name}:checked" in page for name in classes.split())
     assert "<li>1 vector needing --start with {config}." in page
-    assert "<script" not in page
+    assert page.count("<script") == 1, "only the copy buttons have a script"
 
 
 @pytest.mark.long

@@ -5,21 +5,23 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator
+from textwrap import wrap
 from typing import Final
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.language import vector
-from refjs.conform.reports.as_vector import NoVectorError
-from refjs.conform.reports.as_wire import SAMPLE
 from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step
 from refjs.conform.reports.harm import describe_harm
-from refjs.conform.reports.program import format_comment
 from refjs.conform.reports.summary import describe_failure
-from refjs.conform.reports.trace_program import PREFIX, list_created_streams
 from refjs.conform.running.interpreter import step_index_from_location
-from refjs.conform.traces.trace import MARK, REST, Request, Restart, Step
+from refjs.conform.traces.trace import MARK, PERCENT, REST, Request, Restart, Step
+from refjs.support.wording import escape_non_printable
 
+_TRACE_PREFIX: Final = "bug_report"
+_VECTOR_PREFIX: Final = "REFJS001"
+"""Each name prefix is as long as the one in the failed test, because subjects count towards a stream's size."""
+_CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.(?:CREATE|RESTORE)\.(.+)")
+_WIDTH: Final = 116
 _START: Final = 'nats-server -js -a 127.0.0.1 -p "$PORT" -sd "$STORE" 2>>"$STORE/log" & sleep 1'
 _PREPARE: Final = ("PORT=${PORT:-4222} STORE=$(mktemp -d)", 'export NATS_URL="nats://127.0.0.1:$PORT"', _START)
 _TOO_EXACT: Final = re.compile(
@@ -32,20 +34,33 @@ _NOT_PRINTED: Final = (("reply",), ("subject",))
 
 
 def render_nats_commands(finding: Deviation) -> str:
-    """Return a shell script for a finding. Raise ``NoVectorError`` if ``nats`` commands cannot show it."""
+    """Return a shell script for a finding, or an empty string if ``nats`` commands cannot show it."""
     steps, failed = list(finding.earlier), failing_step(finding)
     kind, members, *_ = classify_deviation(finding)
     is_visible = finding.fatal or (failed in steps and kind is not Kind.TIMING and members not in _NOT_PRINTED)
     if not is_visible or not 0 < len(steps) <= _STEPS_MAX or not _has_plain_steps(finding):
-        raise NoVectorError("The difference needs a program.")
+        return ""
     steps = steps[: steps.index(failed) + 1] if failed in steps and ".NEXT." not in str(failed) else steps
-    prefix, restarts = PREFIX if finding.test is None else SAMPLE, any(isinstance(each, Restart) for each in steps)
-    lines = [format_comment(describe_harm(finding)), *(_PREPARE if restarts else ())]
-    lines += [line for step in steps for line in _write_step(step, prefix, is_last=step is steps[-1])]
+    prefix = _TRACE_PREFIX if finding.test is None else _VECTOR_PREFIX
+    commands = [_write_step(step, prefix, is_last=step is steps[-1]) for step in steps]
+    if not all(commands):
+        return ""
+    restarts = any(isinstance(each, Restart) for each in steps)
+    lines = [format_comment(describe_harm(finding)), *(_PREPARE if restarts else ()), *commands]
     lines.append(format_comment(describe_failure(finding)))
-    streams = (name.replace(PREFIX, prefix) for name in list_created_streams(steps))
+    created = (_CREATE.fullmatch(_fill_prefix(each.subject, prefix)) for each in steps if isinstance(each, Request))
+    streams = dict.fromkeys(each[1] for each in created if each)
     lines += ["kill $!"] if restarts else [shlex.join(["nats", "stream", "rm", "-f", name]) for name in streams]
     return "".join(f"{line}\n" for line in lines)
+
+
+def format_comment(text: str) -> str:
+    """Return ``text`` as comment lines for Python or a shell."""
+    return "\n".join(f"# {line}" for line in wrap(escape_non_printable(text), _WIDTH))
+
+
+def _fill_prefix(text: str, prefix: str) -> str:
+    return text.replace("{{u}}", MARK).replace(MARK, prefix).replace(PERCENT, "%")
 
 
 def _has_plain_steps(finding: Deviation) -> bool:
@@ -61,22 +76,20 @@ def _has_plain_steps(finding: Deviation) -> bool:
     ) and not (finding.test.servers or re.search(r"headers=\{[^}]*\[", str(finding.test.steps)))
 
 
-def _write_step(step: Step, prefix: str, *, is_last: bool) -> Iterator[str]:
+def _write_step(step: Step, prefix: str, *, is_last: bool) -> str:
+    """Return the commands for a step, or an empty string if only the runner can perform it."""
     if isinstance(step, Restart) and step.setup is None:
-        yield from (f"kill {'-KILL ' if step.kill else ''}$!; wait $!", _START)
-        return
+        return f"kill {'-KILL ' if step.kill else ''}$!; wait $!\n{_START}"
     if not isinstance(step, Request) or step.client or step.repeat * step.copies > 1:
-        raise NoVectorError("Only a program can perform this step.")
+        return ""
     body = step.text if step.json is None else json.dumps(step.json, separators=(",", ":"))
     headers = [f"--header={name}:{value}" for name, value in step.headers.items()]
     has_many_replies = ".NEXT." in step.subject or ".DIRECT." in step.subject
     words = ["nats", "request" if step.lane else "publish", *headers, *(["--replies=0"] if has_many_replies else [])]
     words += [*(["--"] if "-" in (step.subject[:1], body[:1]) else []), step.subject, body]
-    words = [word.replace("{{u}}", MARK).replace(MARK, prefix) for word in words]
+    words = [_fill_prefix(word, prefix) for word in words]
     if _TOO_EXACT.search(f"{words}{step.lane}") or not "".join(words).isprintable() or "" in step.headers.values():
-        raise NoVectorError("Only a program can send this request.")
-    if ".NEXT." in step.subject and not is_last:
-        raise NoVectorError("A pull request ends with its process.")
-    if step.lane.startswith(REST):
-        yield "sleep 1"
-    yield shlex.join(words)
+        return ""
+    if ".NEXT." in step.subject and not is_last:  # A pull request ends with its process.
+        return ""
+    return ("sleep 1\n" if step.lane.startswith(REST) else "") + shlex.join(words)

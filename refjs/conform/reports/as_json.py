@@ -26,7 +26,6 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
         "level": level_of_deviation(finding).value,
         "severity": finding.severity.value,
         "rules": [{"id": rule, "text": rules.rule_text(rule)} for rule in finding.rules],
-        "rules_guessed": finding.guessed,
         "vector": finding.vector,
         "steps": describe_steps_to_failure(finding),
         "settings": describe_shared_settings(finding),

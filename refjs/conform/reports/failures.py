@@ -202,7 +202,7 @@ def failures_from_trace_deviation(
             _extract_comparable_message_parts(_expected_and_actual_message(common)[0]).get("json")
         )
         found = [replace(common, imitation=Imitation.JSON_LAYOUT if is_layout else None)]
-    return [_guess_violated_rule_ids(each) for each in _assign_ids_and_deduplicate(found)]
+    return [rules.with_cited_rules(each) for each in _assign_ids_and_deduplicate(found)]
 
 
 def _expected_and_actual_message(failure: Deviation) -> tuple[Json, Json, int]:
@@ -249,13 +249,6 @@ def _mask_timestamps(value: Json) -> Json:
     return MOMENT.sub("any time" if MOMENT.fullmatch(value) else "TIME", value) if isinstance(value, str) else value
 
 
-def _guess_violated_rule_ids(failure: Deviation) -> Deviation:
-    """Guess the rules for a random trace, and for a case that shrinking has stripped of what its rules are about."""
-    if any(rules.is_rule_related(rule, failure) for rule in failure.rules):
-        return failure
-    return replace(failure, rules=rules.find_rules_by_keywords(failure) or failure.rules, guessed=True, title="")
-
-
 def failure_from_crash(
     trace: Trace | None, reason: str, log: str, *, needs: str = "", suspects: Sequence[Trace] = ()
 ) -> Deviation:
@@ -265,7 +258,7 @@ def failure_from_crash(
     """
     steps = () if trace is None else trace.steps
     crash = Deviation(rules=(), title="", trace=trace, earlier=steps, came=reason, fatal=True, log=log, needs=needs)
-    return _guess_violated_rule_ids(_add_id_and_severity(replace(crash, minimal=trace is not None, suspects=suspects)))
+    return _add_id_and_severity(replace(crash, minimal=trace is not None, suspects=suspects))
 
 
 # ------------------------------------------------------------------------------------------------------ clusters

@@ -66,7 +66,7 @@ class _Node:
         self.position = position
         self.symptom = symptom_of(failure)
         self.test: Hashable = failure.vector or id(failure.trace or failure)
-        main_rules = failure.test.requirements if failure.test else () if failure.guessed else failure.rules
+        main_rules = failure.test.requirements if failure.test else failure.rules
         self.rule = main_rules[0] if main_rules else ""
         self.evidence = ""
         self.fix = last_failing_releases(failure.vector, release)

@@ -54,6 +54,8 @@ class Judgement(NamedTuple):
     fixes: Sequence[Deviation] = ()
     """The probable fixes, which do not fail the run."""
     is_random_only: bool = False
+    unmatched: Sequence[str] = ()
+    """The entries of the baseline that match no failure."""
 
     def with_errors(self, errors: Sequence[Mapping[str, str]]) -> Judgement:
         """Return a copy with these internal errors, whose scorecard has the verdict that follows."""
@@ -142,6 +144,7 @@ def evaluate_results(
         control_version=secrets.redact(results.control_version),
         fixes=fixes,
         is_random_only=results.is_random_only,
+        unmatched=baseline.find_unmatched_entries(accepted, [*findings, *results.known, *fixes]),
     ).with_errors(unique_internal_errors_json(results))
 
 

@@ -12,20 +12,21 @@ from rich.console import Console
 
 from refjs.conform.connections.redaction import Secrets, redacted_target_name
 from refjs.conform.deviation import Deviation
-from refjs.conform.flags import START_HELP, write_markdown_and_badge
+from refjs.conform.flags import START_HELP
 from refjs.conform.language.matching import Json
 from refjs.conform.reports import baseline, report
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.judgement import Confirm, Judgement, evaluate_results, unique_internal_errors_json
 from refjs.conform.reports.junit import Case, render_junit
+from refjs.conform.reports.markdown import render_markdown_report
 from refjs.conform.reports.page import render_html_report
 from refjs.conform.reports.results import Results
-from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_script
+from refjs.conform.reports.scripts import Scripts, write_scripts
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.terminal import list_details, print_findings
 from refjs.conform.running.run import Outcome, Verdict
-from refjs.core.types.profile import DEFAULT, profile
+from refjs.conform.scorecard import escape_markdown
 from refjs.core.types.units import SECOND
 from refjs.support.internal_error import catch_and_record_errors
 from refjs.support.terminal import Progress, escape_control_chars
@@ -84,12 +85,12 @@ def print_summary_and_write_files(
         if judged.verdicts is not None and judged.card is not None:
             report.print_scorecard_and_skips(console, judged.verdicts, judged.card, verbose=args.verbose)
         print_findings(console, judged, verbose=args.verbose)
-        if args.json is None and args.html is None and any(not each.missing for each in judged.new):
+        if not (args.json or args.html or args.markdown) and any(not each.missing for each in judged.new):
             console.print("Add --html FILE or --json FILE to get a script that reproduces each finding.", style="dim")
     with Progress("Writing reports"):
         _write_report_files(args, judged, results)
-    if unmatched := baseline.find_unmatched_entries(accepted, _all_findings(judged)):
-        console.print(_describe_unmatched_entries(unmatched, verbose=args.verbose), markup=False, soft_wrap=True)
+    if judged.unmatched:
+        console.print(_describe_unmatched_entries(judged.unmatched, verbose=args.verbose), markup=False, soft_wrap=True)
     judged = judged.with_errors(unique_internal_errors_json(results))
     for error in judged.errors:
         console.print(
@@ -110,15 +111,17 @@ def _describe_unmatched_entries(names: Sequence[str], *, verbose: bool) -> str:
 
 
 def write_junit_for_unreachable_server(args: argparse.Namespace, error: Exception) -> None:
-    """Write the JUnit file of a run that has no results. A CI system would otherwise show none, or an old one."""
+    """Write the files that CI shows for a run that has no results. CI would otherwise show none, or old ones."""
+    reason = Secrets.from_target(args.url, f"{args.start or ''} {args.control or ''}").redact(str(error))
     if args.junit is not None:
-        reason = Secrets.from_target(args.url, f"{args.start or ''} {args.control or ''}").redact(str(error))
         text = render_junit(redacted_target_name(args.url, args.start), [], "inconclusive", ["No test ran.", reason])
         args.junit.write_text(text, encoding="utf-8")
+    if args.markdown is not None:
+        args.markdown.write_text(f"**Inconclusive.** No test ran. {escape_markdown(reason)}\n", encoding="utf-8")
 
 
 def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Results) -> None:
-    wanted = args.json is not None or args.html is not None
+    wanted = any(each is not None for each in (args.json, args.html, args.markdown))
     scripts = {each.id: _build_reproduction_scripts(each, results) for each in _all_findings(judged)} if wanted else {}
 
     def write(path: Path | None, name: str) -> None:
@@ -133,8 +136,9 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
             else:
                 path.write_text(text, encoding="utf-8")
 
-    if (card := judged.with_errors(unique_internal_errors_json(results)).card) is not None:
-        write_markdown_and_badge(args, card)
+    if args.badge is not None and (card := judged.with_errors(unique_internal_errors_json(results)).card) is not None:
+        args.badge.write_text(card.as_badge(), encoding="utf-8")
+    write(args.markdown, "Markdown")
     write(args.junit, "JUnit")
     write(args.html, "HTML")
     write(args.json, "JSON")  # This report comes last, so that it lists any internal error in the others.
@@ -148,13 +152,9 @@ def _all_findings(judged: Judgement) -> Iterator[Deviation]:
 
 
 def _build_reproduction_scripts(finding: Deviation, results: Results) -> Scripts:
-    scripts, program, during = Scripts(), "", f"writing the reproduction of {finding.id}"
-    with catch_and_record_errors(results.errors, during):
-        release = DEFAULT if results.verdicts is None else profile(results.verdicts.profile.checked_as)
-        scripts = other_forms(finding, release)
-    with catch_and_record_errors(results.errors, during):
-        program = reproduction_script(finding, results.release)
-    return scripts._replace(reproduction=program)
+    with catch_and_record_errors(results.errors, f"writing the reproduction of {finding.id}"):
+        return write_scripts(finding, results.release)
+    return Scripts()
 
 
 def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
@@ -173,7 +173,7 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     described |= {name: [finding_json(each, scripts.get(each.id)) for each in found] for name, found in lists.items()}
     notes = {"random_traces": judged.random_traces, "untried": judged.untried, "internal_errors": judged.errors}
     described |= {"verdict": judged.verdict, "coverage": judged.coverage.as_json(), "control": judged.control or None}
-    described["control_version"] = judged.control_version or None
+    described |= {"control_version": judged.control_version or None, "unmatched": judged.unmatched}
     return json.dumps({**described, **notes}, indent=2) + "\n"
 
 
@@ -214,4 +214,9 @@ def _list_finding_lines(finding: Deviation) -> list[str]:
     return [f"{finding.id}: {describe_failure(finding)}", *details]
 
 
-_FORMATS: Final = {"JUnit": _render_junit_xml, "HTML": render_html_report, "JSON": _as_json}
+_FORMATS: Final = {
+    "JUnit": _render_junit_xml,
+    "Markdown": render_markdown_report,
+    "HTML": render_html_report,
+    "JSON": _as_json,
+}

@@ -1,6 +1,6 @@
 """Renders a report as a self-contained HTML page, from templates that escape every value.
 
-The page has no JavaScript. Its filters are radio buttons, and CSS rules hide the findings that do not match them.
+Only the copy buttons need JavaScript. The filters are radio buttons, on which CSS rules act.
 """
 
 from __future__ import annotations

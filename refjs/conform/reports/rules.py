@@ -1,11 +1,9 @@
-"""Looks up specification rules, and ranks them by how closely their text matches a failure."""
+"""Looks up specification rules, and decides which of a test's rules a finding may cite."""
 
 from __future__ import annotations
 
-import math
 import re
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import cache
 from typing import Final
 
@@ -18,10 +16,6 @@ from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.settings import settings_used_by_steps
 
 _WORD: Final = re.compile(r"[\w+-]+")
-_SYMPTOM_WEIGHT: Final = 2.0
-_GUESSES: Final = 3
-_JETSTREAM: Final = ("STR-", "CON-", "EVT-")
-"""The groups of rules that a trace can violate."""
 
 
 @cache
@@ -41,79 +35,39 @@ def rule_text(rule: str) -> str:
 
 def mentions_symptom(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the field, error code or protocol line that is wrong in ``failure``."""
-    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_extract_symptom_keywords(failure))
+    symptom = symptom_of(failure)
+    code = symptom.expected or (symptom.actual if symptom.actual.isdecimal() else "")
+    return not _split_words(rule).isdisjoint({symptom.field.rpartition(".")[2].lower(), code.lower()})
 
 
 def with_cited_rules(failure: Deviation) -> Deviation:
-    """Return ``failure`` with the rules that its finding cites, of which the most likely is first.
+    """Return ``failure`` with only the rules that its finding may cite, of which the most likely is first.
 
-    A vector keeps its main rule unless that rule is unrelated. A trace is compared in every field, so it can fail for
-    reasons that its case is not about. Its rule is therefore a guess unless the rule mentions the wrong field, the
-    error code or the failed request.
+    A vector checks what its rules say. A trace is compared in every field, so it can fail for reasons that its rules
+    are not about. It keeps only the rules that mention the wrong field, the error code or the failed request.
     """
-    if failure.guessed or not failure.rules:
-        return failure
-    is_strict = (
-        failure.test is None
-        and bool(_extract_symptom_keywords(failure))
-        and not _mentions_failed_request(failure.rules[0], failure)
-    )
-    if not is_strict and is_rule_related(failure.rules[0], failure):
-        return failure
-    ranked = sorted(failure.rules, key=lambda rule: not mentions_symptom(rule, failure))
-    if not is_strict or mentions_symptom(ranked[0], failure):
-        return replace(failure, rules=ranked)
-    return replace(
-        failure, rules=list(dict.fromkeys([*find_rules_by_keywords(failure), *ranked])), guessed=True, title=""
-    )
+    if failure.test is not None and failure.trace is None:
+        if not failure.rules or _is_related(failure.rules[0], failure):
+            return failure
+        return replace(failure, rules=sorted(failure.rules, key=lambda rule: not mentions_symptom(rule, failure)))
+    cited = [rule for rule in failure.rules if mentions_symptom(rule, failure) or _mentions_request(rule, failure)]
+    return replace(failure, rules=cited, title=failure.title if cited or failure.vector else "")
 
 
-def _mentions_failed_request(rule: str, failure: Deviation) -> bool:
+def _mentions_request(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the failed request. Creates and info requests are too common to count."""
     _, dot, operation = symptom_of(failure).request.rpartition(".")
-    return bool(dot) and operation.lower() in _words_by_rule().get(rule, frozenset())
+    return bool(dot) and operation != "CONFIG" and operation.lower() in _split_words(rule)
 
 
-def is_rule_related(rule: str, failure: Deviation) -> bool:
-    """Return whether a rule mentions the symptom or any setting of ``failure``."""
-    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_weight_failure_keywords(failure))
-
-
-def find_rules_by_keywords(failure: Deviation) -> Sequence[str]:
-    """Return the rules that share the rarest words with the symptom and the settings of ``failure``."""
-    keywords, rarity = _weight_failure_keywords(failure), _compute_idf()
-    scores = {
-        rule: sum(weight * rarity[word] for word, weight in keywords.items() if word in words)
-        / math.log(len(words) + 9)
-        for rule, words in _words_by_rule().items()
-        if rule.startswith(_JETSTREAM)
-    }
-    return sorted((rule for rule, score in scores.items() if score), key=lambda rule: -scores[rule])[:_GUESSES]
-
-
-def _weight_failure_keywords(failure: Deviation) -> Mapping[str, float]:
+def _is_related(rule: str, failure: Deviation) -> bool:
+    """Return whether a rule mentions the symptom, or any setting or operation of ``failure``."""
     kinds = (each.kind for each in settings_used_by_steps(failure.earlier))
-    text = " ".join(
-        f"{each.name} {each.value}" if each.name else each.owner.partition(".")[2] or each.owner for each in kinds
-    )
-    return dict.fromkeys(_WORD.findall(text.lower()), 1.0) | dict.fromkeys(
-        _extract_symptom_keywords(failure), _SYMPTOM_WEIGHT
-    )
-
-
-def _extract_symptom_keywords(failure: Deviation) -> set[str]:
-    symptom = symptom_of(failure)
-    code = symptom.expected or (symptom.actual if symptom.actual.isdecimal() else "")
-    return {word.lower() for word in (symptom.field.rpartition(".")[2], code) if word}
+    names = (f"{each.name} {each.value}" if each.name else each.owner.rpartition(".")[2] for each in kinds)
+    return mentions_symptom(rule, failure) or not _split_words(rule).isdisjoint(_WORD.findall(" ".join(names).lower()))
 
 
 @cache
-def _words_by_rule() -> Mapping[str, frozenset[str]]:
-    return {name: frozenset(_WORD.findall(rule.text.lower())) for name, rule in all_rules().items()}
-
-
-@cache
-def _compute_idf() -> Mapping[str, float]:
-    """Return the inverse document frequency of each word in the rules."""
-    counts = Counter(word for words in _words_by_rule().values() for word in words)
-    return {word: math.log(len(_words_by_rule()) / count) for word, count in counts.items()}
+def _split_words(rule: str) -> frozenset[str]:
+    known = all_rules().get(rule)
+    return frozenset(_WORD.findall(known.text.lower()) if known else ())

@@ -122,9 +122,8 @@ def list_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Se
     yield "known", [finding.known] if finding.known else []
     yield "baseline", [] if finding.excused is None else [finding.excused]
     for rule in finding.rules[:1]:
-        guess = " (found by keyword search)" if finding.guessed else ""
         text = rules.rule_text(rule)
-        yield "rule", [f"{rule}{guess}: {text if verbose else truncate_rule_text(text)}"]
+        yield "rule", [f"{rule}: {text if verbose else truncate_rule_text(text)}"]
     if finding.vector or finding.title:
         title = "" if finding.missing else failed_test_title(finding)
         yield "vector" if finding.vector else "case", [f"{finding.vector} {title}".strip()]
