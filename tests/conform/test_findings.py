@@ -369,8 +369,8 @@ def test_steps_and_settings_are_in_plain_words() -> None:
     script.api("STREAM.INFO.%S")
     failure = failure_of(script.trace(), _state(messages=0))
     assert describe_steps_to_failure(failure) == [
-        "Create stream S in memory with max_age 90 s.",
-        "Publish `x` to test.a with Nats-Msg-Id: 1.",
+        'Create stream S in memory with subjects ["test.>"], max_age 90 s.',
+        "Publish `x` to test.a with Nats-Msg-Id: 1, without a reply subject.",
         "Wait 515 ms.",
         "Get the info of stream S.",
     ]

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import threading
 from contextlib import suppress
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -30,6 +31,7 @@ from refjs.conform.language import vector
 from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.report import truncate_rule_text
 from refjs.conform.reports.steps import describe_steps_to_failure
+from refjs.conform.reports.terminal import list_details
 from refjs.conform.running.interpreter import Failure, VectorRun
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
@@ -404,3 +406,57 @@ def test_server_with_blocked_and_skipped_vectors_gets_one_total(
     assert "relying on a failed vector" in said
     total = sum(row["passed"] + row["failed"] + row["not_run"] for row in rows)
     assert re.findall(r"of (\d+) (?:applicable )?vectors", said) == [str(total)] * 2
+
+
+def test_different_requests_of_the_built_in_vectors_have_different_steps() -> None:
+    """A description that two requests share omits something, such as a header block or a name in the body."""
+    described: dict[str, object] = {}
+    for entry in corpus.load_vectors():
+        for step in entry.vector.flat_steps:
+            if isinstance(step, vector.Request):
+                bare = replace(step, on="c", expect=vector.Message(), eventually=None, text=step.text or None)
+                [text] = describe_steps_to_failure(
+                    Deviation(rules=[], title="", test=replace(entry.vector, steps=[bare]))
+                )
+                assert described.setdefault(text, bare) == bare, text
+
+
+def test_steps_say_what_each_variable_holds() -> None:
+    """No step of a built-in vector has a template, or a variable that no earlier step has introduced."""
+    for entry in corpus.load_vectors():
+        text = " ".join(describe_steps_to_failure(Deviation(rules=[], title="", test=entry.vector)))
+        assert not re.search(r"\{\{\w+\}\}", text), entry.path
+        for name in re.findall(r"<(\w+)>", text):
+            assert re.search(rf"as <{name}>|[Ff]or {name} from", text), entry.path
+
+
+def test_steps_of_a_trace_have_its_names_and_explain_its_placeholders() -> None:
+    """The name in the body of the restore is the cause of a bug in nats-server 2.12.0."""
+    steps = [
+        Request(at=0, lane="r", subject="$JS.API.STREAM.RESTORE.%S", json={"config": {"name": "%T"}}),
+        Request(at=1, lane="u", subject="$JS.API.STREAM.UPDATE.%S", json={"name": "%T"}),
+        Request(at=2, lane="got", subject="$JS.API.STREAM.MSG.GET.%S", json={"seq": 1}),
+        Request(at=3, subject="$JS.API.DIRECT.GET.%S", json={"start_time": "{time got}"}),
+    ]
+    assert describe_steps_to_failure(Deviation(rules=[], title="", trace=Trace(steps=steps, end=2003))) == [
+        "Request $JS.API.STREAM.RESTORE.S with config.name T.",
+        "Update stream S with name T.",
+        "Get a message from stream S with seq 1, and note the message's time as <time got>.",
+        "Send a direct get to stream S with start_time <time got>, without a reply subject.",
+        "Wait 2000 ms.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "sides"),
+    [
+        ({"error": {"err_code": 10077}}, ("a response without an error", '{"error": {"err_code": 10077}}')),
+        ({"duplicate": True}, ("no duplicate", '{"duplicate": true}')),
+    ],
+)
+def test_expected_success_or_absence_is_put_in_words(fields: dict[str, Any], sides: tuple[str, str]) -> None:
+    """The pattern for both is an empty object."""
+    details = dict(
+        list_details(Deviation(rules=[], title="", place="[0].json", expected={}, came=fields), verbose=True)
+    )
+    assert (*details["expected"], *details["got"]) == sides

@@ -152,9 +152,10 @@ def _all_findings(judged: Judgement) -> Iterator[Deviation]:
 
 
 def _build_reproduction_scripts(finding: Deviation, results: Results) -> Scripts:
+    scripts = Scripts()
     with catch_and_record_errors(results.errors, f"writing the reproduction of {finding.id}"):
-        return write_scripts(finding, results.release)
-    return Scripts()
+        scripts = write_scripts(finding, results.release)
+    return scripts  # noqa: RET504 (the block may end with an error)
 
 
 def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:

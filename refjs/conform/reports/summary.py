@@ -334,7 +334,7 @@ def _describe_first_message(value: Json) -> str:
         return f"the error {value}"
     if value == "":
         return "an empty message"
-    return "a message" if value in ("a message", {}) else f"the message {describe_value(value)}"
+    return "a message" if value in ("a message", {}, None) else f"the message {describe_value(value)}"
 
 
 def _format_json_string(text: Json) -> str:

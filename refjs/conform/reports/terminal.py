@@ -13,6 +13,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.language.matching import Json
 from refjs.conform.levels import level_of_deviation
 from refjs.conform.reports import rules
+from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.harm import describe_finding, describe_harm
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.report import truncate_rule_text
@@ -129,6 +130,8 @@ def list_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Se
         yield "vector" if finding.vector else "case", [f"{finding.vector} {title}".strip()]
     steps = [f"{number}. {step}" for number, step in enumerate(describe_steps_to_failure(finding), 1)]
     yield "steps", steps if verbose or len(steps) <= _STEPS else [*steps[:2], "...", *steps[3 - _STEPS :]]
+    if finding.trace is not None and finding.test is None and not finding.minimal:
+        yield "note", ["The hunt had no time to shrink this trace, so most of its steps may not matter."]
     if settings := describe_shared_settings(finding):
         yield "settings", [settings if verbose else truncate_rule_text(settings)]
     if finding.fatal:
@@ -137,8 +140,8 @@ def list_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Se
         yield "at", [f"{finding.lane} {finding.place}".rstrip()] if finding.vector else []
         right, wrong = ("control", "candidate") if finding.expects_control else ("expected", "got")
         right, wrong = ("candidate", "control") if finding.is_fix else (right, wrong)
-        yield right, [_format_value(finding.expected, verbose=verbose)]
-        yield wrong, [_format_value(finding.came, verbose=verbose)]
+        yield right, [_describe_absence(finding, is_expected=True) or _format_value(finding.expected, verbose=verbose)]
+        yield wrong, [_describe_absence(finding, is_expected=False) or _format_value(finding.came, verbose=verbose)]
     if finding.counts is not None:
         yield "plays", [finding.describe_plays()]
     if finding.other_differing_paths:
@@ -147,6 +150,18 @@ def list_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Se
         known = len({each.vector for each in finding.failures if each.excused is not None})
         excused = f", of which the baseline excuses {known:,}" if known else ""
         yield "explains", [f"{finding.explains:,} failed tests{excused}"]
+
+
+def _describe_absence(finding: Deviation, *, is_expected: bool) -> str:
+    """Describe the expected or the actual value if it is the lack of an error, a field or a message."""
+    kind, fields, *_ = classify_deviation(finding)
+    value = finding.expected if is_expected else finding.came
+    if kind is (Kind.REFUSED if is_expected else Kind.ACCEPTED) and value in ({}, None, "a message"):
+        return "a response without an error"
+    if kind is (Kind.FURTHER if is_expected else Kind.MISSING):
+        return f"no {', '.join(fields)}"
+    words = {"[]": "an empty list" if fields else "no message", "{}": "an object", "None": "nothing", "''": "no text"}
+    return words.get(repr(value), "")
 
 
 def _format_value(value: Json, *, verbose: bool) -> str:
