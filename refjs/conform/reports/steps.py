@@ -11,9 +11,10 @@ from typing import Final, assert_never
 from refjs.conform.clusters.actions import describe_trace_actions
 from refjs.conform.deviation import Deviation
 from refjs.conform.language import vector
-from refjs.conform.language.differences import FACETS, example_for_pattern
+from refjs.conform.language.differences import example_for_pattern
 from refjs.conform.language.endpoint import PUBLISH, api_endpoint_of_subject
 from refjs.conform.language.matching import ABSENT, Json
+from refjs.conform.language.message import FACETS
 from refjs.conform.reports.contrast import format_truncated, operation_name_of_step
 from refjs.conform.reports.settings import Setting, non_default_request_fields, settings_used_by_steps
 from refjs.conform.running.interpreter import step_index_from_location
