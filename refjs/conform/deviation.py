@@ -104,6 +104,11 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
         return self.counts is not None and self.counts.is_fix
 
     @property
+    def is_concise(self) -> bool:
+        """Whether the test has no spare steps, because a person wrote it or because it was shrunk."""
+        return self.minimal or self.trace is None
+
+    @property
     def expects_control(self) -> bool:
         """Whether ``expected`` is the control's value. A vector has its own expectation."""
         return self.counts is not None and not self.is_fix and self.test is None

@@ -13,15 +13,20 @@ from msgspec.structs import replace
 from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.hunting.fatal import cut_after_fatal_step
 from refjs.conform.language.vector import build_vector_from_json
 from refjs.conform.reports import baseline
-from refjs.conform.reports.failures import failure_from_crash, of_vectors
+from refjs.conform.reports.failures import failure_from_crash, failures_from_trace_deviation, of_vectors
 from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace
+from refjs.conform.reports.harm import describe_harm
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.running.run import Report, run
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.trace import Trace
+from refjs.conform.traces.compare import Mismatch
+from refjs.conform.traces.run import TraceDeviation
+from refjs.conform.traces.setup import Setup
+from refjs.conform.traces.trace import Operate, Request, Restart, Step, Trace
 from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.conform.vector_findings import findings_of_vector_run
@@ -375,3 +380,104 @@ def test_steps_and_settings_are_in_plain_words() -> None:
         "Get the info of stream S.",
     ]
     assert describe_shared_settings(failure) == "stream max_age 90 s, header Nats-Msg-Id 1"
+
+
+# ---------------------------------------------------------------------------------------- one bug, one finding
+
+
+def _lower_limit(*events: Step, **config: object) -> Trace:
+    """Return a trace that lowers a limit, and then passes through ``events``."""
+    stream = {"name": "%S", "subjects": ["%.>"], **config}
+    steps = [
+        Request(at=0, lane="c", subject="$JS.API.STREAM.CREATE.%S", json=stream),
+        Request(at=0, lane="p", subject="%.a"),
+        Request(at=0, lane="u", subject="$JS.API.STREAM.UPDATE.%S", json={**stream, "max_msgs_per_subject": 1}),
+        *events,
+        Request(at=0, lane="i", subject="$JS.API.STREAM.INFO.%S"),
+    ]
+    return Trace(steps=steps, end=0)
+
+
+def _differ(trace: Trace, field: str, *, minimal: bool = True) -> Deviation:
+    """Return a failure in which a number in the last response is 2 instead of 1."""
+    mismatch = Mismatch("i", f"[0].json.state.{field}", 1, 2)
+    ours, theirs = ({"i": [{"json": {"state": {field: each}}}]} for each in (1, 2))
+    deviation = TraceDeviation(trace, mismatch, ours, theirs)
+    return failures_from_trace_deviation(deviation, Case("", "", (), trace), minimal=minimal)[0]
+
+
+def test_bug_that_several_environments_show_in_different_fields_is_one_finding() -> None:
+    """None of the traces contains another. A bug that needs only the restart stays apart."""
+    lead = Operate(at=0, lane="l", action="lead", stream="%S", server="n2")
+    failures = [
+        _differ(_lower_limit(Restart(at=0, kill=True), compression="s2"), "messages"),
+        _differ(_lower_limit(Restart(at=0, setup=Setup(key="k"))), "bytes"),
+        _differ(_lower_limit(lead, num_replicas=3), "last_seq"),
+    ]
+    [finding] = group_into_findings(failures)
+    assert describe_harm(finding).endswith(" (max_msgs_per_subject).")
+    purged = replace(failure_of(_purged(keep=1), _state(messages=3)), minimal=True)
+    assert sorted(len(each.failures) for each in group_into_findings([*failures, purged])) == [1, 3]
+
+
+def test_trace_that_was_not_shrunk_joins_one_finding_and_escapes_its_baseline() -> None:
+    """It contains the triggers of two bugs, and has the symptom of neither."""
+    purge = Request(at=0, lane="g", subject="$JS.API.STREAM.PURGE.%S", json={"keep": 1})
+    known = [_differ(_lower_limit(), "messages"), failure_of(_purged(keep=1), _state(messages=3))]
+    failures = [*known, _differ(_lower_limit(purge, max_age=9), "bytes", minimal=False)]
+    assert sorted(len(each.failures) for each in group_into_findings(failures)) == [1, 2]
+    findings = baseline.group_and_apply_baseline({f"{each.id}@trace": "known" for each in known}, failures, None)
+    assert {len(each.failures): each.excused for each in findings} == {1: "known", 2: None}
+
+
+def _answer_publish(headers: dict[str, str], expected: int, actual: int) -> Deviation:
+    """Return a failure in which a publish gets another error code. The code 0 stands for a success."""
+    trace = Trace(steps=[Request(at=0, lane="p", subject="%.a", headers=headers)], end=0)
+    ours, theirs = ({"json": {"error": {"err_code": each}} if each else {"seq": 1}} for each in (expected, actual))
+    deviation = TraceDeviation(
+        trace, Mismatch("p", "[0].json", ours["json"], theirs["json"]), {"p": [ours]}, {"p": [theirs]}
+    )
+    return failures_from_trace_deviation(deviation, Case("", "", (), trace))[0]
+
+
+def test_missing_check_is_one_finding_whichever_error_takes_its_place() -> None:
+    """The trace that lacks one check and fails the other does not join the two bugs."""
+    lacking = [_answer_publish({name: "1"}, 10060, code) for name, code in (("A", 0), ("B", 10165), ("C", 10070))]
+    added = [_answer_publish({name: "1"}, code, 10077) for name, code in (("D", 0), ("E", 10197), ("F", 10060))]
+    findings = group_into_findings([*lacking, *added])
+    assert sorted(map(describe_harm, findings)) == [
+        "A publish is accepted although it should be refused (expected 10060).",
+        "A publish is refused although it is valid (10077).",
+    ]
+
+
+def test_crashes_on_one_field_of_different_requests_are_one_finding() -> None:
+    """The stack traces differ. A crash with another panic message has another cause."""
+    crashes = [
+        failure_from_crash(
+            Trace(steps=[Request(at=0, lane="a", subject=f"$JS.API.{name}", json={"offset": offset})], end=0),
+            "",
+            f"Exited.\npanic: {panic}\n\n{name}()",
+        )
+        for name, offset, panic in (("STREAM.LIST", -1, "bounds"), ("STREAM.NAMES", -5, "bounds"), ("INFO", -1, "nil"))
+    ]
+    assert sorted(len(each.failures) for each in group_into_findings(crashes)) == [1, 2]
+
+
+@pytest.mark.parametrize("position", [0, 1, 17, 29])
+def test_crash_is_blamed_on_the_fatal_request_although_the_trace_was_not_shrunk(position: int) -> None:
+    """Publishes precede and follow the request."""
+    fatal = Request(at=position, lane="i", subject="$JS.API.STREAM.INFO.%S", json={"offset": -1})
+    trace = Trace(steps=[fatal if at == position else Request(at=at, subject="%.a") for at in range(30)], end=99)
+    short = cut_after_fatal_step(trace, lambda traces: fatal in traces[0].steps)
+    assert (
+        describe_harm(failure_from_crash(short, "", "Exited."))
+        == "The server crashed after STREAM.INFO with offset -1."
+    )
+
+
+def test_publish_that_overtook_the_fatal_request_does_not_get_the_blame_alone() -> None:
+    """The request crashes the server only if the stream has a message by the time that it is served."""
+    fatal = Request(at=0, lane="i", subject="$JS.API.STREAM.INFO.%S", json={"offset": -1})
+    crash = failure_from_crash(Trace(steps=[fatal, Request(at=3, subject="%.a")], end=9), "", "Exited.")
+    assert describe_harm(crash) == "The server crashed after STREAM.INFO with offset -1, followed by a publish."

@@ -460,3 +460,24 @@ def test_expected_success_or_absence_is_put_in_words(fields: dict[str, Any], sid
         list_details(Deviation(rules=[], title="", place="[0].json", expected={}, came=fields), verbose=True)
     )
     assert (*details["expected"], *details["got"]) == sides
+
+
+@pytest.mark.long
+def test_vector_that_crashes_the_candidate_is_reported_as_a_crash_also_with_a_control(tmp_path: Path) -> None:
+    """The comparison of the two servers sees only a closed connection."""
+    steps = [{"op": "connect"}, {"op": "request", "subject": "$JS.API.INFO"}]
+    described = {"id": "STR-API-001/1", "title": "INFO", "requirements": ["STR-API-001"], "steps": steps}
+    (tmp_path / "v.json").write_text(json.dumps(described))
+    control = f"{sys.executable} -m refjs serve -a 127.0.0.1 -js -p {{port}} -sd {{store}}"
+    _, report = _run(
+        tmp_path,
+        "run",
+        "--start",
+        f"env TOKEN=hunter2hunter2 {_ENDING}",
+        "--control",
+        control,
+        "--file",
+        str(tmp_path / "v.json"),
+    )
+    assert [each["headline"] for each in report["deviations"]] == ["The server crashed after INFO."]
+    assert report["control_version"] == DEFAULT.release

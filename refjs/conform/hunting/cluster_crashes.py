@@ -9,7 +9,7 @@ from functools import partial
 from refjs.conform.connections.link import TargetError
 from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.fatal import bisect_to_fatal_trace
+from refjs.conform.hunting.fatal import bisect_to_fatal_trace, cut_after_fatal_step
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.shrink import shrink_while_failing
@@ -54,5 +54,6 @@ def examine_crash(
                 lambda: [each != crash.is_control for each in play_each(pool, commands, in_order=True)]
             )
     if counts is None or (counts.is_proven and not counts.is_fix):
+        culprit = cut_after_fatal_step(culprit, partial(crashes, crashed))
         culprit = shrink_while_failing(culprit, lambda trace: crashes(crashed, [trace]))
     return culprit, counts

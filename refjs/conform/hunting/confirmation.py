@@ -37,7 +37,11 @@ def reproduce_findings(findings: Sequence[Deviation], results: Results) -> list[
 
     Most reproductions share one server. A reproduction runs alone if it could disturb the others, or if it did not show
     its difference on the shared server. A finding stays unchanged if the server is unreachable.
+
+    A difference from a control has already been repeated. It runs again only if it may be a crash.
     """
+    if results.control is not None:
+        return [_detect_crash(each, results) for each in findings]
     done = list(findings)
     shared = [index for index, each in enumerate(done) if not _must_run_alone(each)]
     with suppress(TargetError), ExitStack() as stack:
@@ -55,6 +59,14 @@ def reproduce_findings(findings: Sequence[Deviation], results: Results) -> list[
     return map_groups_concurrently(
         lambda finding: _retry_reproduction(finding, results, url or None), [(done, at_a_time)]
     )[0]
+
+
+def _detect_crash(finding: Deviation, results: Results) -> Deviation:
+    """Return a vector's lost connection as a crash with its log, if the vector crashes a server of its own."""
+    if finding.test is None or finding.fatal or classify_deviation(finding).kind is not Kind.CLOSED:
+        return finding
+    tried = _try_reproduction(finding, results, results.url, results.start)
+    return tried if tried.fatal else finding
 
 
 def read_control_version(command: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -76,10 +77,11 @@ def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Ca
     for _ in range(_HURRIED_TRIES):
         server.reset()
         if hurried and crashes(play, hurried) and (found := bisect_to_fatal_trace(hurried, partial(crashes, play))):
-            return Culprit(found, play, suspects[hurried.index(found)])
+            return Culprit(cut_after_fatal_step(found, partial(crashes, play)), play, suspects[hurried.index(found)])
     server.reset()
     found = bisect_to_fatal_trace(suspects, partial(crashes, play_ignoring_differences))
-    return found and Culprit(found, play_ignoring_differences, found)
+    short = found and cut_after_fatal_step(found, partial(crashes, play_ignoring_differences))
+    return found and short and Culprit(short, play_ignoring_differences, found)
 
 
 @final
@@ -136,6 +138,19 @@ def bisect_to_fatal_trace(suspects: Sequence[Trace], crashes: Callable[[Sequence
         half = len(suspects) // 2
         suspects = suspects[:half] if crashes(suspects[:half]) else suspects[half:]
     return suspects[0] if suspects and crashes(suspects) else None
+
+
+def cut_after_fatal_step(trace: Trace, crashes: Callable[[Sequence[Trace]], bool]) -> Trace:
+    """Return the shortest beginning of ``trace`` that crashes the server.
+
+    A report blames the last step, also if there is no time to shrink the trace.
+    """
+
+    def cut(length: int) -> Trace:
+        return Trace(steps=trace.steps[:length], end=trace.steps[length].at + _SETTLE)
+
+    length = bisect_left(range(len(trace.steps)), x=True, lo=1, key=lambda each: crashes([cut(each)]))
+    return cut(length) if length < len(trace.steps) else trace
 
 
 def play_ignoring_differences(target: Target, traces: Sequence[Trace]) -> None:

@@ -52,7 +52,7 @@ from refjs.support.terminal import escape_control_chars
 _EXIT_CODES: Final = {
     0: "the server behaves correctly",
     1: "the server shows the difference, or it crashed",
-    2: "the server differs in another way first, or the test needs --start",
+    2: "the server differs only in other ways, or the test needs --start",
     3: "the server is unreachable",
 }
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"
@@ -211,14 +211,7 @@ def _replay_on_cluster(test: Mapping[str, Any], target: Target) -> Attempt:
 
     def play() -> Task[None]:
         for deviation in (yield Batch(traces if traces[1:] else traces * _COPIES, SLOWER)):
-            views = [] if deviation is None else [deviation._replace(mismatch=each) for each in deviation.later]
-            case = Case("", "", (), traces[0])
-            found = [
-                one
-                for each in (deviation, *views)
-                if each
-                for one in failures.failures_from_trace_deviation(each, case)
-            ]
+            found = [] if deviation is None else _list_failures(deviation)
             attempts.append(_classify_reproduction_result(test, found, is_complete=test["symptom"][1] == "crash"))
 
     with closing(target.make_scheduler(Need.CLUSTER)) as scheduler:
@@ -267,9 +260,14 @@ def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None
         return _CORRECT
     if deviation.inconclusive:
         return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")
-    return _classify_reproduction_result(
-        test, failures.failures_from_trace_deviation(deviation, Case("", "", (), played)), is_complete=False
-    )
+    return _classify_reproduction_result(test, _list_failures(deviation), is_complete=False)
+
+
+def _list_failures(deviation: TraceDeviation) -> list[Deviation]:
+    """Return the failures in all responses, of which the earliest is last. A server may have other bugs too."""
+    views = (deviation._replace(mismatch=each) for each in (*reversed(deviation.later), deviation.mismatch))
+    case = Case("", "", (), deviation.trace)
+    return [failure for view in views for failure in failures.failures_from_trace_deviation(view, case)]
 
 
 def _replay_skipping_earlier_diffs(
@@ -278,7 +276,7 @@ def _replay_skipping_earlier_diffs(
     """Play a trace, and play it again without each field that differs before the reproduction's own difference."""
     while (deviation := next(_confirm_at_two_speeds(target, played, need), None)) is not None:
         field = skippable_mismatch_field(deviation.mismatch)
-        found = failures.failures_from_trace_deviation(deviation, Case("", "", (), played))
+        found = _list_failures(deviation)
         if (
             not field
             or field in target.passed

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from refjs.conform.deviation import Deviation
 from refjs.conform.language import json_file
 from refjs.conform.language.json_file import JsonFileError
-from refjs.conform.reports.grouping import group_into_findings
+from refjs.conform.reports.grouping import PROBABLE, group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.reports.summary import describe_failure
@@ -101,14 +101,16 @@ def _excuse_listed_vectors(baseline: Mapping[str, str], failures: Sequence[Devia
 def _excuse_finding_if_in_baseline(finding: Deviation, baseline: Mapping[str, str]) -> Deviation:
     """Excuse a finding if the baseline has a bare ID for it, or if only further traces of a known cause are new.
 
-    Two hunts rarely find the same traces. A trace is new nevertheless if it shows something more severe.
+    Two hunts rarely find the same traces. A trace is new nevertheless if it shows something more severe, or if it only
+    probably has the known cause.
     """
     reason = next((baseline[each.id] for each in finding.failures if each.id in baseline), None)
     known = [each for each in finding.failures if each.excused is not None]
     if reason is None and known:
         worst = min((not each.fatal, ORDER[each.severity]) for each in known)
         new = (each for each in finding.failures if each.excused is None)
-        if all(not each.vector and (not each.fatal, ORDER[each.severity]) >= worst for each in new):
+        is_proven = all(each.evidence != PROBABLE for each in finding.failures if each.excused is None)
+        if is_proven and all(not each.vector and (not each.fatal, ORDER[each.severity]) >= worst for each in new):
             reason = known[0].excused
     if reason is None:
         return finding

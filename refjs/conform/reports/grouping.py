@@ -1,8 +1,13 @@
 """Groups failures into findings. Two failures are grouped only if there is evidence that they have one cause.
 
-The first pass links failures of different tests. The second pass attaches each group that never occurs without another
-group in the same test, because it is then a consequence. Every failure remains listed in its finding, together with the
-evidence.
+The evidence is tried in order of strength:
+
+1. Within a test, the failures after a wrong change of state are its consequences.
+2. Across tests, failures have the same rule, the same wrong check, or the same symptom and settings.
+3. A group joins one whose trigger it contains, if that group's effect can lead to its own.
+4. A trace that was not shrunk contains many triggers. It joins the group that fits best, and never joins two groups.
+
+Every failure remains listed in its finding, together with the evidence.
 """
 
 from __future__ import annotations
@@ -11,8 +16,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import filterfalse
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -20,12 +24,14 @@ from refjs.conform import levels
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
-from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step, is_read_only, operation_name_of_step
-from refjs.conform.reports.harm import Harm, classify_harm
+from refjs.conform.reports.contrast import Kind, failing_step, is_read_only, operation_name_of_step
+from refjs.conform.reports.effects import Check, Effect, changes_later_state, find_effect
+from refjs.conform.reports.harm import classify_harm
 from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.severity import ORDER
+from refjs.conform.reports.triggers import Trigger, find_fatal_steps, find_trigger
 from refjs.conform.running.interpreter import step_index_from_location
 from refjs.core.types.profile import RELEASES
 
@@ -34,27 +40,20 @@ SAME_RULE: Final = "same rule and symptom"
 SAME_ERROR: Final = "same wrong error"
 NEVER_RIGHT: Final = "no vector got this right"
 CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
-SAME_TRIGGER: Final = "the test contains a minimal failing trace"
-SAME_HARM: Final = "same harm, and the test contains the steps of a minimal trace"
+SAME_TRIGGER: Final = "the test contains the trigger of the main failure"
+PROBABLE: Final = "the trace was not shrunk, and has another symptom, so it may have another cause"
+SAME_FIELD: Final = "same wrong field, which does not depend on the stored messages"
+SAME_INPUT: Final = "the server does not survive the same field of a request"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
-SAME_CREATION: Final = "both tests show a wrong creation time"
 SAME_FLOOR: Final = "both tests show a wrong ack floor of a new consumer"
 SAME_STACK: Final = "same stack trace"
 CONSEQUENCE: Final = "occurs only together with the main failure"
 
-_NOT_FOUND: Final = frozenset({"404", "408", "10014", "10037", "10059", "10071"})
-"""Errors that describe the state of the server. They say nothing about how it got into that state."""
 _CREATES_CONSUMER: Final = ("CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
-_ALSO_SHOWN_BY: Final = {
-    Harm.LOST: {Harm.MISSED, Harm.TOO_FEW_PENDING, Harm.SEQUENCE, Harm.SIZE},
-    Harm.KEPT: {Harm.UNWANTED, Harm.TOO_MANY_PENDING, Harm.SEQUENCE, Harm.SIZE},
-    Harm.DUPLICATE: {Harm.KEPT, Harm.UNWANTED, Harm.TOO_MANY_PENDING, Harm.SEQUENCE, Harm.SIZE},
-}
-"""The harms that follow from another one, if a client looks at the same state through another request."""
+_NEGATIVE: Final = re.compile(r"^-\d+")
 _STACK_LINES: Final = 3
 _VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+")
 """Matches the parts of a stack trace that differ between two crashes with one cause."""
-_NUMBER: Final = re.compile(r"\d+")
 
 
 @final
@@ -82,6 +81,14 @@ class _Node:
     @cached_property
     def setting_kinds(self) -> frozenset[Setting]:
         return frozenset(each.kind for each in self.settings)
+
+    @cached_property
+    def trigger(self) -> Trigger:
+        return find_trigger(self.failure)
+
+    @cached_property
+    def effect(self) -> Effect:
+        return Effect() if self.failure.fatal else find_effect(self.failure)
 
     @property
     def check(self) -> Symptom:
@@ -123,10 +130,15 @@ def group_into_findings(
     """
     release = passes.version if passes is not None and by_fix else ""
     nodes = [_Node(failure, position, release) for position, failure in enumerate(failures)]
-    _merge_groups_with_equal_key(nodes, lambda node: node.failure.id, SAME_ID)
     harmful = [node for node in nodes if node.failure.imitation is None and not node.failure.missing]
-    _merge_failures_across_tests(harmful, passes or Passes(None))
-    consequences = _attach_consequences_to_causes(harmful)
+    consequences = _attach_failures_after_wrong_state(harmful)
+    _merge_groups_with_equal_key(
+        (node for node in nodes if node.position not in consequences), lambda node: node.failure.id, SAME_ID
+    )
+    causes = [node for node in harmful if node.position not in consequences]
+    _merge_failures_across_tests(causes, passes or Passes(None))
+    consequences |= _attach_consequences_to_causes(causes)
+    _merge_groups_by_trigger([node for node in causes if node.position not in consequences])
     groups = _group_nodes_by_key(nodes, lambda node: id(node.root))
     return sorted_by_urgency(_make_finding_ids_unique([_build_finding(group, consequences) for group in groups]))
 
@@ -190,42 +202,76 @@ def _merge_groups_with_equal_key(nodes: Iterable[_Node], key: Callable[[_Node], 
 
 
 def _merge_failures_across_tests(nodes: Sequence[_Node], passes: Passes) -> None:
+    _link_by_check(nodes)
+    # A trace in which one error replaces another may have two bugs, and must not join their findings.
+    nodes = [node for node in nodes if node.failure.trace is None or not all(node.effect[:2])]
     specific = [node for node in nodes if node.symptom.expected not in GENERIC_CODES]
     _merge_groups_with_equal_key(specific, lambda node: (node.rule, node.check) if node.rule else None, SAME_RULE)
-    _merge_groups_with_equal_key(nodes, _wrong_error_key, SAME_ERROR)
-    _merge_groups_with_equal_key(nodes, _creation_time_key, SAME_CREATION)
+    _link_crashes(nodes)
+    _merge_groups_with_equal_key(nodes, _stateless_field_key, SAME_FIELD)
     misplaced = {node.test for node in nodes if node.symptom.field.startswith("delivered.")}
     _merge_groups_with_equal_key(
         (node for node in nodes if node.test not in misplaced), _initial_ack_floor_key, SAME_FLOOR
     )
-    _merge_groups_with_equal_key(specific, lambda node: _never_met_expectation_key(node, passes), NEVER_RIGHT)
-    for alike in _group_nodes_by_key(nodes, lambda node: node.symptom if node.symptom.field else node.check):
+    _merge_groups_with_equal_key(
+        (node for node in specific if node.failure.is_concise),
+        lambda node: _never_met_expectation_key(node, passes),
+        NEVER_RIGHT,
+    )
+    concise = [node for node in nodes if node.failure.is_concise]
+    for alike in _group_nodes_by_key(concise, lambda node: node.symptom if node.symptom.field else node.check):
         _link_to_simpler_failure(alike, passes)
     firsts = [first for first, *_ in _group_nodes_by_key(nodes, lambda node: node.test)]
-    _link_to_minimal_trace(firsts)
-    _link_by_harm(nodes)
     if passes.version in RELEASES:
         known = known_failure_baseline(passes.version)
         failing = [node for node in firsts if node.failure.vector in known]
         _merge_groups_with_equal_key(failing, lambda node: (node.rule, tuple(node.failure.releases)), SAME_RELEASES)
 
 
-def _wrong_error_key(node: _Node) -> Hashable:
-    """Return a key for failures in which the same request got the same specific error, or lacked it."""
-    symptom = node.symptom
-    if symptom.kind == Kind.OTHER_ERROR and not {symptom.expected, symptom.actual} & GENERIC_CODES:
-        return symptom
-    if symptom.kind == Kind.REFUSED and symptom.actual not in _NOT_FOUND:
-        description = str(classify_deviation(node.failure).actual) if symptom.actual in GENERIC_CODES else ""
-        return symptom, _NUMBER.sub("", description)
-    if symptom.kind == Kind.ACCEPTED and symptom.request.endswith(".CONFIG") and node.failure.test is None:
-        return symptom, str(classify_deviation(node.failure).expected)  # The description names the missing check.
-    return None
+def _link_by_check(nodes: Sequence[_Node]) -> None:
+    """Link the failures that lack the same check, or that fail the same check although they should not.
+
+    If one error replaces another, either check may be at fault. The failure then goes with the one that is at fault in
+    a test without a second error, or else with the one that more tests show.
+    """
+
+    def find_alike(side: int, check: Check | None) -> list[_Node]:
+        alike = by_code.get((side, check and check[:2]), ())
+        return [node for node, other in alike if check is not None and check.matches(other)]
+
+    by_code: defaultdict[Hashable, list[tuple[_Node, Check]]] = defaultdict(list)
+    for node in nodes:
+        for side, check in enumerate((node.effect.skipped, node.effect.added)):
+            by_code[side, check and check[:2]] += [] if check is None else [(node, check)]
+    blamed: dict[_Node, int] = {}
+    for node in nodes:
+        sides = [find_alike(side, check) for side, check in enumerate((node.effect.skipped, node.effect.added))]
+        votes = [(sum(not all(each.effect[:2]) for each in alike), len(alike)) for alike in sides]
+        side = blamed[node] = int(votes[1] > votes[0])
+        earlier = (each for each in sides[side] if each is not node and blamed.get(each) == side)
+        any(node.try_merge_into_group(each, SAME_ERROR) for each in earlier)
 
 
-def _creation_time_key(node: _Node) -> Hashable:
-    """Return a key for failures in the creation time of a stream or consumer, which no setting affects."""
-    return node.symptom if (node.symptom.field, node.symptom.kind) == ("created", Kind.TIMING) else None
+def _link_crashes(nodes: Sequence[_Node]) -> None:
+    """Link the crashes and dropped connections whose last requests share a field and its value.
+
+    One mistake, such as an unchecked offset, is often in several handlers, which have different stack traces.
+    """
+    earlier: list[tuple[_Node, set[tuple[str, str]], list[str]]] = []
+    for node in (each for each in nodes if each.failure.fatal or each.symptom.kind == Kind.CLOSED):
+        settings = settings_used_by_steps(find_fatal_steps(node.failure))
+        fields = {(each.name, _NEGATIVE.sub("-", each.value)) for each in settings if each.name}
+        panic = _VARYING.sub("", node.failure.log).splitlines()[1:2]
+        for other, other_fields, other_panic in earlier:
+            if fields & other_fields and (panic == other_panic or not panic or not other_panic):
+                node.root.fix = ()  # Each handler may have been fixed in another release.
+                node.try_merge_into_group(other, SAME_INPUT)
+        earlier.append((node, fields, panic))
+
+
+def _stateless_field_key(node: _Node) -> Hashable:
+    """Return a key for failures in a field such as a creation time or a setting, which few steps can affect."""
+    return node.symptom if node.symptom.field and not node.effect.scope and not node.failure.test else None
 
 
 def _initial_ack_floor_key(node: _Node) -> Hashable:
@@ -284,64 +330,101 @@ def _link_to_simpler_failure(alike: Sequence[_Node], passes: Passes) -> None:
             )
 
 
-def _link_to_minimal_trace(firsts: Sequence[_Node]) -> None:
-    """Link each test to the most specific minimal trace that it contains.
-
-    The two must also break the same rule, or have the same values and show the difference in the same object.
-    """
-    minimal = sorted(
-        (node for node in firsts if node.failure.minimal and node.setting_kinds),
-        key=lambda node: node.simplest_first_key,
-    )
-    for node in firsts:
-        for other in reversed(minimal):
-            same_rule = bool(node.rule) and node.rule == other.rule and other.setting_kinds <= node.setting_kinds
-            same_values = (
-                any(each.value for each in other.settings)
-                and other.settings <= node.settings
-                and _response_object_key(other) == _response_object_key(node)
-            )
-            is_alike = (
-                other is not node
-                and _is_config_validation_failure(node) == _is_config_validation_failure(other)
-                and (same_rule or same_values)
-            )
-            if is_alike and node.try_merge_into_group(other, SAME_TRIGGER):
-                break
-
-
-def _link_by_harm(nodes: Sequence[_Node]) -> None:
-    """Link each failure to a minimal trace that does the same harm, and whose state changes its test also makes.
-
-    The requests that only read may differ. The test may change more only if the trace loses or keeps messages at an
-    operation such as a purge or a kill, because other harms and mere updates have too many causes.
-    """
-    harms = [(node, harm) for node in nodes if not node.failure.fatal and (harm := classify_harm(node.failure))]
-    changes = {
-        node: {each.kind for each in settings_used_by_steps(filterfalse(is_read_only, node.failure.earlier))}
-        for node, _ in harms
-    }
-    for cause, harm in harms:
-        operations = {each.owner for each in changes[cause] if not each.name}
-        is_wide = harm in _ALSO_SHOWN_BY and bool(operations - {"STREAM.UPDATE"})
-        for node, other in harms if cause.failure.minimal and operations else ():
-            contains = changes[cause] <= changes[node] if is_wide else changes[cause] == changes[node]
-            if contains and (other is harm or other in _ALSO_SHOWN_BY.get(harm, ())):
-                node.try_merge_into_group(cause, SAME_HARM)
-
-
-def _is_config_validation_failure(node: _Node) -> bool:
-    """Return whether a failure is about accepting a configuration, and not about what the configuration does."""
-    return node.symptom.request.endswith(".CONFIG")
-
-
 def _response_object_key(node: _Node) -> Hashable:
     """Return a key for the response object, such as a stream's state, that has the wrong field."""
     parent = node.symptom.field.rpartition(".")[0]
     return (node.symptom.request, parent) if node.symptom.field and parent != "config" else node.check
 
 
+# --------------------------------------------------------------------------------------------- evidence of a trigger
+
+
+class _Cause(NamedTuple):
+    """A group of failures in concise tests. ``trigger`` has only what all those tests share."""
+
+    nodes: Sequence[_Node]
+    trigger: Trigger
+
+    def rate(self, node: _Node, uses: frozenset[Setting]) -> tuple[bool, bool, bool, int] | None:
+        """Return how well this cause explains a failure whose test has ``uses``, or None if it does not."""
+        needs, is_trace = self.trigger.needs, node.failure.trace is not None
+        is_same = any(each.check == node.check for each in self.nodes)
+        # A redelivery too many or too few shifts all later ones, so a long trace can show it in either direction.
+        is_shifted = not node.failure.is_concise and node.effect.scope == "consumer"
+        leading = [
+            each.effect.scope
+            for each in self.nodes
+            if each.effect.can_lead_to(node.effect) or (is_shifted and each.effect.scope == "consumer")
+        ]
+        is_specific = is_same and is_trace and bool(node.symptom.field or node.symptom.expected)
+        is_contained = needs <= uses and (bool(needs) or is_specific)
+        # Shrinking can get stuck with a setting that the bug does not need.
+        is_similar = is_same and is_trace and 2 * len(needs & uses) >= len(needs) > 0
+        if not ((is_contained and (is_same or leading)) or is_similar):
+            return None
+        return is_contained, is_same, node.effect.scope in leading, len(needs)
+
+
+def _merge_groups_by_trigger(nodes: Sequence[_Node]) -> None:
+    """Attach each group that shows a wrong state to the simpler group that explains it best, if there is one."""
+    groups = _group_nodes_by_key(nodes, lambda node: id(node.root))
+    concise = [kept for group in groups if (kept := [node for node in group if node.failure.is_concise])]
+    concise = [[node for node in group if not all(node.effect[:2])] or group for group in concise]
+    causes: list[_Cause] = []
+    for cause in sorted(map(_describe_cause, concise), key=_simplest_cause_first_key):
+        node = cause.nodes[0]
+        is_open = all(each.effect.scope and not any(each.effect[:2]) for each in cause.nodes)
+        if not (is_open and _join_best_cause(node, cause.trigger.uses, causes)):
+            causes.append(cause)
+    left = [group[0] for group in groups if not any(node.failure.is_concise for node in group)]
+    left = [node for node in left if any(node.effect[:2]) or not _join_best_cause(node, node.trigger.uses, causes)]
+    unexplained = [node for node in left if node.effect.scope and not any(node.effect[:2])]
+    _merge_groups_with_equal_key(unexplained, lambda node: node.check, CONTAINS)
+    _merge_groups_with_equal_key(unexplained, lambda node: classify_harm(node.failure), PROBABLE)
+
+
+def _describe_cause(nodes: Sequence[_Node]) -> _Cause:
+    needs, uses = (frozenset.intersection(*each) for each in zip(*(node.trigger for node in nodes), strict=True))
+    return _Cause(sorted(nodes, key=lambda node: node.simplest_first_key), Trigger(needs, uses))
+
+
+def _simplest_cause_first_key(cause: _Cause) -> tuple[object, ...]:
+    """Among equal triggers, a wrong decision precedes a wrong state, and a stream precedes its consumers."""
+    effect = cause.nodes[0].effect
+    return len(cause.trigger.needs), not any(effect[:2]), effect.scope != "stream", cause.nodes[0].simplest_first_key
+
+
+def _join_best_cause(node: _Node, uses: frozenset[Setting], causes: Sequence[_Cause]) -> bool:
+    rated = [(rating, cause) for cause in causes if not node.failure.fatal and (rating := cause.rate(node, uses))]
+    for (_, is_same, *_), cause in sorted(rated, key=lambda each: each[0], reverse=True):
+        if node.try_merge_into_group(cause.nodes[0], SAME_TRIGGER):
+            node.evidence = SAME_TRIGGER if is_same or node.failure.is_concise else PROBABLE
+            return True
+    return False
+
+
 # ------------------------------------------------------------------------------------------ evidence within a test
+
+
+def _attach_failures_after_wrong_state(nodes: Sequence[_Node]) -> set[int]:
+    """Attach the failures that follow from an earlier one in their test, and return their positions.
+
+    They are no evidence about other tests. The failures of a trace are all in one message, so they show one state.
+    """
+    attached: set[int] = set()
+    for test in _group_nodes_by_key(nodes, lambda node: node.test):
+        of_state = [node for node in test if node.effect.scope]
+        cause = next((node for node in test if changes_later_state(node.failure)), None)
+        if cause is None and of_state and test[0].failure.test is None:
+            cause = next((node for node in of_state if classify_harm(node.failure)), of_state[0])
+        for node in test if cause is not None else ():
+            assert cause is not None
+            is_later = node.position > cause.position or node.failure.lane == cause.failure.lane
+            is_state = node.effect.scope or (cause.failure.test is None and node.symptom.field)
+            if node is not cause and is_later and is_state and node.try_merge_into_group(cause, CONSEQUENCE):
+                cause.evidence = ""
+                attached.add(node.position)
+    return attached
 
 
 def _attach_consequences_to_causes(nodes: Sequence[_Node]) -> set[int]:
@@ -418,7 +501,7 @@ def _build_finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
         severity=min((node.failure.severity for node in new or group), key=ORDER.__getitem__),
         explains=sum(tests.values()),
         seconds=min(node.failure.seconds for node in group),
-        failures=[shown.failure, *others],
+        failures=[replace(shown.failure, evidence=PROBABLE if shown.evidence == PROBABLE else ""), *others],
     )
 
 

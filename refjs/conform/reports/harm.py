@@ -8,11 +8,21 @@ from typing import Final
 
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.language.matching import Json
-from refjs.conform.reports.contrast import Contrast, Kind, classify_deviation, failing_step, operation_name_of_step
+from refjs.conform.reports.contrast import (
+    ENDINGS,
+    Contrast,
+    Kind,
+    classify_deviation,
+    failing_step,
+    format_truncated,
+    operation_name_of_step,
+)
 from refjs.conform.reports.steps import plain
 from refjs.conform.reports.summary import describe_failure
+from refjs.conform.reports.triggers import list_shared_settings
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.trace import (
+    Ack,
     Disrupt,
     Operate,
     Request,
@@ -47,6 +57,9 @@ class Harm(StrEnum):
     ADVISORY = "an advisory is missing, unexpected or wrong"
 
 
+_DECISIONS: Final = (Kind.ACCEPTED, Kind.REFUSED, Kind.OTHER_ERROR)
+_ERROR_SHOWN: Final = 80
+_SETTINGS_SHOWN: Final = 4
 _READS: Final = ("STREAM.MSG.GET", "DIRECT.GET", "STREAM.MSG.DELETE")
 _DELIVERIES: Final = ("CONSUMER.MSG.NEXT", "subscription")
 _NOT_FOUND: Final = {"10059": Harm.NO_STREAM, "10014": Harm.NO_CONSUMER}
@@ -115,8 +128,9 @@ def describe_harm(finding: Deviation) -> str:
         return "A client gets access that it should be refused."
     alike = [each for each in finding.failures if each.test is finding.test and each.trace is finding.trace]
     harms = {classify_harm(each) for each in (finding, *alike) if each.imitation is None}
-    harm: str = next((each for each in Harm if each in harms), "") or _describe_symptom(finding)
-    failed, steps = failing_step(finding), list(finding.earlier)
+    failed, steps, contrast = failing_step(finding), list(finding.earlier), classify_deviation(finding)
+    is_decision = contrast.kind in _DECISIONS and classify_harm(finding) is None
+    harm: str = next((each for each in Harm if each in harms and not is_decision), "") or _describe_symptom(finding)
     if failed in steps and operation_name_of_step(failed) not in _DELIVERIES:
         # A purge reports its own effect. Any other request shows that of an earlier step.
         steps = steps[: steps.index(failed) + (1 if finding.place.endswith(".purged") else 0)]
@@ -127,7 +141,12 @@ def describe_harm(finding: Deviation) -> str:
         harm = f"{removed} messages {'return' if event else 'stay in the stream'}"
     elif finding.minimal or finding.test is not None:  # Any other trace has steps that do not matter.
         event = event or next((_CHANGES[each] for each in operations if each in _CHANGES), "")
-    text = f"{harm} after {event}." if event else f"{harm}."
+    text = f"{harm} after {event}" if event else harm
+    # Many bugs do the same harm, so the error or the trigger tells their headlines apart.
+    error = str(contrast.actual) if contrast.kind is Kind.REFUSED else f"expected {contrast.expected}"
+    details = [format_truncated(error, _ERROR_SHOWN)] if is_decision else []
+    details = details or list_shared_settings(finding.failures or [finding])
+    text += f" ({', '.join(details[:_SETTINGS_SHOWN])})." if details else "."
     return plain(f"On the control, {text}" if finding.is_fix else capitalise_first_letter(text))
 
 
@@ -187,7 +206,10 @@ def _describe_symptom(failure: Deviation) -> str:
     name = (
         operation_name_of_step(step) if isinstance(step, Request) else "a restore" if isinstance(step, Upload) else ""
     )
+    name = "an ack" if isinstance(step, Ack) else name
     request = {"publish": "a publish", "CONSUMER.MSG.NEXT": "a pull request", "": "a client"}.get(name, name)
+    if contrast.kind is Kind.CLOSED and failure.came in ENDINGS:
+        return f"the server closes the connection{f' after {name}' if name else ''}"
     if contrast.kind in _BY_KIND:
         return _BY_KIND[contrast.kind].format(request=request)
     if not contrast.members:

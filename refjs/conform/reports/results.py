@@ -51,12 +51,7 @@ class Results:
 
     @property
     def can_run_reproductions(self) -> bool:
-        """Whether there is a usable server for the reproductions, and the user has not asked to stop.
-
-        A difference from a control has already been repeated.
-        """
-        if self.control is not None:
-            return False
+        """Whether there is a usable server for the reproductions, and the user has not asked to stop."""
         is_spoilt = self.verdicts is not None and (bool(self.verdicts.lost) or self.verdicts.captured)
         return not self.interrupted and (self.start is not None or (self.url is not None and not is_spoilt))
 

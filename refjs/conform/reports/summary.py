@@ -25,6 +25,7 @@ from refjs.conform.reports.contrast import (
 )
 from refjs.conform.reports.situation import describe_last_action, relies_on_default_echo
 from refjs.conform.reports.steps import describe_value, plain, step_noun_phrase
+from refjs.conform.reports.triggers import find_fatal_steps
 from refjs.conform.running.interpreter import NOTHING_RECEIVED
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
@@ -142,13 +143,13 @@ def _describe_response(response: Json) -> str:
 
 def _describe_crash(failure: Deviation) -> str:
     what = "crashed" if failure.log and not failure.log.startswith(HUNG) else "crashed or hung"
-    steps = [step for step in failure.earlier if not isinstance(step, Subscribe)]
+    steps = find_fatal_steps(failure)
     if failure.suspects:
         during = format_count(len(failure.suspects), "trace")
         return f"The server {what} while it served {during}. The request that caused it is not known."
     if not steps:
         return f"The server {what}. The request that caused it is not known."
-    return plain(f"The server {what} after {step_noun_phrase(steps[-1])}.")
+    return plain(f"The server {what} after {', followed by '.join(map(step_noun_phrase, steps))}.")
 
 
 def _describe_last_state_change(failure: Deviation, step: Step | None) -> str:

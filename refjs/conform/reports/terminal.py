@@ -14,6 +14,7 @@ from refjs.conform.language.matching import Json
 from refjs.conform.levels import level_of_deviation
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, classify_deviation
+from refjs.conform.reports.grouping import PROBABLE
 from refjs.conform.reports.harm import describe_finding, describe_harm
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.report import truncate_rule_text
@@ -150,6 +151,11 @@ def list_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Se
         known = len({each.vector for each in finding.failures if each.excused is not None})
         excused = f", of which the baseline excuses {known:,}" if known else ""
         yield "explains", [f"{finding.explains:,} failed tests{excused}"]
+    if verbose:
+        yield (
+            "maybe too",
+            list(dict.fromkeys(describe_harm(each) for each in finding.failures[1:] if each.evidence == PROBABLE)),
+        )
 
 
 def _describe_absence(finding: Deviation, *, is_expected: bool) -> str:
