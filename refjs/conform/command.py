@@ -49,6 +49,8 @@ from refjs.conform.levels import Level, level_of_vector
 from refjs.conform.reports import baseline, failures, generated, report
 from refjs.conform.reports.as_vector import stable_vector_id
 from refjs.conform.reports.baseline import BaselineError
+from refjs.conform.reports.changed_lines import CoverageError
+from refjs.conform.reports.diffs import DiffError
 from refjs.conform.reports.output import (
     add_report_flags,
     add_start_and_control_flags,
@@ -282,7 +284,7 @@ def run(
         _check_output_writable(None if prints_json else args.json or None)
         with _protecting_shared_servers(args):
             return commands[args.conform_command](args, make_console(stderr=prints_json))
-    except (VectorError, UsageError, TraceError, BaselineError) as error:
+    except (VectorError, UsageError, TraceError, BaselineError, DiffError, CoverageError) as error:
         return _print_error_and_return_exit_code(str(error), Exit.INVALID)
     except TargetError as error:
         return _print_error_and_return_exit_code(str(error), Exit.UNREACHABLE)

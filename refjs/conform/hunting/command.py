@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import os
+import shutil
+from pathlib import Path
 from typing import Final
 
 from rich.console import Console
@@ -21,6 +24,8 @@ from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.language.limits import MAX_HOURS, MAX_SEED
 from refjs.conform.language.vector import VectorError
 from refjs.conform.reports import baseline
+from refjs.conform.reports.changed_lines import CoverageError, measure_change, read_profile
+from refjs.conform.reports.diffs import ChangedLines, read_changed_lines
 from refjs.conform.reports.judgement import redact_failure
 from refjs.conform.reports.output import (
     add_report_flags,
@@ -28,6 +33,7 @@ from refjs.conform.reports.output import (
     print_summary_and_write_files,
     write_junit_for_unreachable_server,
 )
+from refjs.conform.reports.results import Results
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.search.run import SearchRun
 from refjs.support import vocabulary
@@ -74,6 +80,11 @@ def add_parser(subparsers: SubParsers) -> None:
     seed = make_count_parser(MAX_SEED, least=-MAX_SEED)
     vocabulary.add_seed_option(search, "the seed for random traces", default=1, parse=seed)
     search.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
+    add = parser.add_argument_group("the change, for a candidate that is built with go build -cover").add_argument
+    diff = "the output of git diff; list its lines that never ran, and be inconclusive if most did not"
+    add("--diff", type=Path, metavar="FILE", help=diff)
+    coverage = "the folder that becomes the servers' GOCOVERDIR, or an existing text profile"
+    add("--coverage", type=Path, metavar="PATH", help=coverage)
     add_report_flags(parser)
     add_target_and_scorecard_flags(parser)
 
@@ -87,6 +98,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
+    changed = _prepare_coverage(args)
     minutes, seconds = divmod(int(args.budget), 60)
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"
 
@@ -122,4 +134,32 @@ def run(args: argparse.Namespace, console: Console) -> int:
         if search.is_interrupted:
             hunt.results.interrupted = True
             console.print("Interrupted. These are the results so far.")
+        if changed is not None:
+            _measure_change(hunt.results, changed, args.coverage)
         return print_summary_and_write_files(args, hunt.results, console, reproduce_findings)
+
+
+def _prepare_coverage(args: argparse.Namespace) -> ChangedLines | None:
+    """Check ``--diff`` and ``--coverage``, and make the servers write their coverage. Return the changed lines."""
+    if (args.diff is None) != (args.coverage is None):
+        raise CoverageError("Pass both --diff and --coverage.")
+    if args.diff is None:
+        return None
+    changed = read_changed_lines(args.diff)
+    if args.coverage.exists() and not args.coverage.is_dir():
+        read_profile(args.coverage)
+    elif args.start is None:
+        raise CoverageError("A server writes its coverage when it exits, so --coverage needs --start.")
+    elif shutil.which("go") is None:
+        raise CoverageError("Reading a coverage folder needs the go command on PATH.")
+    else:
+        args.coverage.mkdir(parents=True, exist_ok=True)
+        os.environ["GOCOVERDIR"] = str(args.coverage.resolve())
+    return changed
+
+
+def _measure_change(results: Results, changed: ChangedLines, coverage: Path) -> None:
+    try:
+        results.change = measure_change(changed, read_profile(coverage))
+    except CoverageError as error:  # The findings must survive.
+        results.doubts.append(str(error))

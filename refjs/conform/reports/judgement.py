@@ -14,6 +14,7 @@ from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.levels import Level
 from refjs.conform.owned.server import HUNG
 from refjs.conform.reports import baseline, report
+from refjs.conform.reports.changed_lines import ChangeCoverage
 from refjs.conform.reports.contrast import ENDINGS
 from refjs.conform.reports.coverage import Coverage, measure_coverage
 from refjs.conform.reports.grouping import group_into_findings, merge_crashes_by_stack_trace, sorted_by_urgency
@@ -56,6 +57,7 @@ class Judgement(NamedTuple):
     is_random_only: bool = False
     unmatched: Sequence[str] = ()
     """The entries of the baseline that match no failure."""
+    change: ChangeCoverage | None = None
 
     def with_errors(self, errors: Sequence[Mapping[str, str]]) -> Judgement:
         """Return a copy with these internal errors, whose scorecard has the verdict that follows."""
@@ -82,9 +84,14 @@ class Judgement(NamedTuple):
         """One of ``passed``, ``failed`` and ``inconclusive``."""
         return {Exit.PASSED: "passed", Exit.FAILED: "failed"}.get(self.exit_code, "inconclusive")
 
+    @property
+    def lines_not_run(self) -> list[str]:
+        """The changed lines that never ran, with one text for each file."""
+        return [] if self.change is None else self.change.list_gaps()
+
     def describe_verdict(self) -> list[str]:
         """Return the sentences that end every report: what was examined, and the verdict with its reasons."""
-        sentences = [self.coverage.describe()]
+        sentences = [self.coverage.describe(), *([self.change.describe()] if self.change else [])]
         if self.control:
             version = f", version {self.control_version}" if self.control_version else ""
             sentences.append(f"The control was {self.control}{version}.")
@@ -123,6 +130,8 @@ def evaluate_results(
     verdicts = results.verdicts and _apply_baseline_to_verdicts(results.verdicts, findings, strict=strict)
     new = [each for each in failing if not _is_unconfirmed(each)]
     doubts = [*map(secrets.redact, results.doubts), *(["The run was interrupted."] if results.interrupted else [])]
+    if results.change is not None and results.change.is_mostly_not_run:
+        doubts.append("Most of the changed lines never ran.")
     fixes = [redact_failure(each, secrets) for each in results.fixes if strict or each.imitation is None]
     with catch_and_record_errors(results.errors, "grouping the probable fixes"):
         fixes = group_into_findings(fixes, None)
@@ -144,6 +153,7 @@ def evaluate_results(
         control_version=secrets.redact(results.control_version),
         fixes=fixes,
         is_random_only=results.is_random_only,
+        change=results.change,
         unmatched=baseline.find_unmatched_entries(accepted, [*findings, *results.known, *fixes]),
     ).with_errors(unique_internal_errors_json(results))
 

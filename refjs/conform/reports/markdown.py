@@ -36,6 +36,7 @@ def render_markdown_report(judged: Judgement, scripts: Mapping[str, Scripts]) ->
         room -= size if size <= room else 0
     skipped = describe_skipped_vectors(judged.verdicts) if judged.verdicts else ()
     lists = {
+        "Changed lines that never ran": judged.lines_not_run,
         "Not seen again when run alone": [*map(describe_finding, judged.unconfirmed)],
         "Probable fixes": [*map(describe_finding, judged.fixes)],
         "Baseline entries that match nothing": judged.unmatched,

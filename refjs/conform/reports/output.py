@@ -175,6 +175,7 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     notes = {"random_traces": judged.random_traces, "untried": judged.untried, "internal_errors": judged.errors}
     described |= {"verdict": judged.verdict, "coverage": judged.coverage.as_json(), "control": judged.control or None}
     described |= {"control_version": judged.control_version or None, "unmatched": judged.unmatched}
+    described["changed_lines"] = judged.change and judged.change._asdict()
     return json.dumps({**described, **notes}, indent=2) + "\n"
 
 
@@ -194,6 +195,7 @@ def _render_junit_xml(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str
         Case("deviations/fixes", each.id, "skipped", describe_harm(each), _list_finding_lines(each))
         for each in judged.fixes
     ]
+    cases += [Case("changed lines", each, "skipped", "These lines never ran.") for each in judged.lines_not_run]
     cases += [Case("deviations", "internal error", "error", each["sentence"]) for each in judged.errors]
     return render_junit(judged.target, cases, judged.verdict, judged.describe_verdict())
 

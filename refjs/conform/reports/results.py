@@ -8,6 +8,7 @@ from typing import final
 from refjs.conform.connections.redaction import Secrets
 from refjs.conform.deviation import Deviation
 from refjs.conform.releases import reference_release_for
+from refjs.conform.reports.changed_lines import ChangeCoverage
 from refjs.conform.reports.coverage import Searched
 from refjs.conform.running.run import Report
 from refjs.core.lazy_dataclass import dataclass
@@ -45,6 +46,8 @@ class Results:
     """One sentence for each part of a hunt that did not run."""
     random_traces: list[dict[str, str | int]] = field(default_factory=list)
     """The kind of each search of a hunt, and the number of random traces that it examined."""
+    change: ChangeCoverage | None = None
+    """The changed lines that ran, if the user has passed a diff."""
     interrupted: bool = False
     is_random_only: bool = False
     """Whether only the few vectors ran that detect the levels."""

@@ -75,6 +75,14 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
         first = f" Fix this one first: {describe_harm(judged.new[0])}" if len(judged.new) > 1 else ""
         _print_line(console, f"{format_count(len(judged.new), 'finding')}{excused}.{first}")
+    _print_gaps(console, judged)
+
+
+def _print_gaps(console: Console, judged: Judgement) -> None:
+    if judged.lines_not_run:
+        _print_line(console, "These changed lines never ran:")
+    for text in judged.lines_not_run:
+        _print_line(console, f"  {text}")
     for text in judged.untried:
         _print_line(console, text, "dim")
 
