@@ -26,7 +26,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.setup import Setup
-from refjs.conform.traces.trace import Operate, Request, Restart, Step, Trace
+from refjs.conform.traces.trace import SETTLED, FormCluster, Operate, Request, Restart, Step, Trace
 from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.conform.vector_findings import findings_of_vector_run
@@ -481,3 +481,34 @@ def test_publish_that_overtook_the_fatal_request_does_not_get_the_blame_alone() 
     fatal = Request(at=0, lane="i", subject="$JS.API.STREAM.INFO.%S", json={"offset": -1})
     crash = failure_from_crash(Trace(steps=[fatal, Request(at=3, subject="%.a")], end=9), "", "Exited.")
     assert describe_harm(crash) == "The server crashed after STREAM.INFO with offset -1, followed by a publish."
+
+
+def _diverge(fields: str, *filters: str) -> Deviation:
+    """Return a failure in which replicas differ after a consumer of an interest stream has had ``filters``."""
+    create = Request(at=0, subject="$JS.API.STREAM.CREATE.%S", json={"retention": "interest", "num_replicas": 3})
+    consumers = [
+        Request(at=0, subject="$JS.API.CONSUMER.CREATE.%S.C", json={"config": {"filter_subject": each}})
+        for each in filters
+    ]
+    compare = Operate(at=0, lane="r", action="compare", stream="%S")
+    trace, said = (
+        Trace(steps=[FormCluster(at=0), create, *consumers, compare], end=0),
+        f"The replicas differ in {fields}.",
+    )
+    deviation = TraceDeviation(
+        trace, Mismatch("r", "[0].text", SETTLED, said), {"r": [{"text": SETTLED}]}, {"r": [{"text": said}]}
+    )
+    return failures_from_trace_deviation(deviation, Case("", "", (), trace))[0]
+
+
+def test_follower_that_ignores_a_changed_filter_is_one_finding() -> None:
+    """It has the wrong setting and loses messages. A difference that needs no update has another cause."""
+    setting = _diverge("consumer config.filter_subject, stream messages", "%.a", "%.b")
+    loss = _diverge("stream bytes, stream messages", "%.a", "%.b")
+    first, second = group_into_findings([setting, loss, _diverge("stream num_deleted")])
+    assert (len(first.failures), first.severity, first.rules) == (2, Severity.DATA, [])
+    assert describe_harm(first).startswith("Replicas differ in ")
+    assert (
+        describe_failure(second)
+        == "The replicas kept reporting different values for stream num_deleted. They should have agreed."
+    )

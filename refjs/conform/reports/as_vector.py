@@ -8,15 +8,13 @@ sent them.
 
 from __future__ import annotations
 
-import json
 import re
 from base64 import b64encode
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import pairwise
 from typing import Final, NamedTuple, final
 
-from refjs.conform.language.differences import required_fields
 from refjs.conform.language.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
 from refjs.conform.traces.builder import Case
@@ -43,9 +41,6 @@ from refjs.core.types.units import MILLISECOND
 from refjs.support.frames import decode_utf8_lossless, encode_utf8_lossless
 
 Object = dict[str, Json]
-
-UNKNOWN_RULE: Final = "GEN-000"
-"""The placeholder rule ID for a trace that has no associated rule."""
 
 _CREATE: Final = "$JS.API.STREAM.CREATE."
 _LOOKS: Final = ("$JS.API.CONSUMER.INFO.", "$JS.API.CONSUMER.MSG.NEXT.")
@@ -91,16 +86,12 @@ class _Due(NamedTuple):
     heard: Heard
 
 
-def convert_to_vector(
-    described: Trace | Case, profile: Profile = DEFAULT, *, checked: Collection[str] | None = None
-) -> Object:
-    """Convert a trace or a test case to a JSON vector. Raise ``NoVectorError`` if the conversion is impossible.
+def convert_to_vector(case: Case, profile: Profile = DEFAULT) -> Object:
+    """Convert a test case to a JSON vector. Raise ``NoVectorError`` if the conversion is impossible.
 
-    ``profile`` selects the nats-server release whose responses are expected. If ``checked`` is given, it names the
-    requests and subscriptions whose responses are checked in full. Responses that ``checked`` does not name are checked
-    only for errors.
+    ``profile`` selects the nats-server release whose responses are expected.
     """
-    trace = described.trace if isinstance(described, Case) else described
+    trace = case.trace
     if any(_has_catch_all_subject(step) for step in trace.steps):
         raise NoVectorError("A stream in this trace would capture the messages of other vectors.")
     if any(isinstance(step, Confirm) for step in trace.steps):
@@ -112,22 +103,21 @@ def convert_to_vector(
     recording = raw_refjs_recording(trace, PREFIX, profile)
     if recording.errors:
         raise NoVectorError(f"The server sends an error that closes the connection: {recording.errors[0]}.")
-    steps = _Writer(trace, recording, checked).build_vector_steps()
+    steps = _Writer(trace, recording).build_vector_steps()
     return {
-        "id": stable_vector_id(described),
-        "title": described.title if isinstance(described, Case) else "Every response matches the reference",
-        "requirements": [*dict.fromkeys(described.rules)] if isinstance(described, Case) else [UNKNOWN_RULE],
+        "id": stable_vector_id(case),
+        "title": case.title,
+        "requirements": [*dict.fromkeys(case.rules)],
         "features": ["headers", "jetstream"],
         "steps": [{"op": "connect"}, *steps],
         "cleanup": _build_cleanup_steps(trace),
     }
 
 
-def stable_vector_id(described: Trace | Case) -> str:
-    """Return a stable vector ID, which consists of the main rule's ID and a hash of the case name or the trace."""
-    name = described.name if isinstance(described, Case) else json.dumps([str(step) for step in described.steps])
-    number = int.from_bytes(sha256(name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
-    return f"{described.rules[0] if isinstance(described, Case) else UNKNOWN_RULE}/{number}"
+def stable_vector_id(case: Case) -> str:
+    """Return a stable vector ID, which consists of the main rule's ID and a hash of the case name."""
+    number = int.from_bytes(sha256(case.name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
+    return f"{case.rules[0]}/{number}"
 
 
 def _substitute_name_prefix(text: str, prefix: str) -> str:
@@ -146,9 +136,8 @@ def _build_cleanup_steps(trace: Trace) -> list[Json]:
 class _Writer:
     """Builds the steps of one vector from a trace and the responses that refjs sent to that trace."""
 
-    def __init__(self, trace: Trace, recording: Recording, checked: Collection[str] | None) -> None:
+    def __init__(self, trace: Trace, recording: Recording) -> None:
         self._trace = trace
-        self._checked = checked
         self._recording = recording
         self._patterns = Patterns(recording)
         self._written: list[Json] = []
@@ -243,15 +232,8 @@ class _Writer:
             self._add_step("pub", **members)
             return due
         answers = self._recording.lanes[step.lane]
-        # A request step stops listening after one response, but a faulty server may answer a refused pull twice.
-        is_watched = isinstance(step, Request) and step.subject.startswith(_NEXT) and step.lane in (self._checked or ())
-        if (
-            not is_watched
-            and len(answers) == 1
-            and any(each.heard is answers[0] for each in due)
-            and _expects_one_response(step)
-        ):
-            expected = self._build_message_pattern(step.lane, answers[0])
+        if len(answers) == 1 and any(each.heard is answers[0] for each in due) and _expects_one_response(step):
+            expected = self._build_message_pattern(answers[0])
             again: Object = {"eventually": "20s"} if step.lane.startswith(REST) else {}
             self._add_step("request", **members, **({"expect": expected} if expected else {}), **again)
             return [each for each in due if each.heard is not answers[0]]
@@ -394,9 +376,7 @@ class _Writer:
 
     def _add_expect_step(self, lane: str, heard: Sequence[Heard]) -> None:
         order: Object = {"order": "any"} if lane.startswith(UNORDERED) and len(heard) > 1 else {}
-        self._add_step(
-            "expect", sub=lane, messages=[self._build_message_pattern(lane, each) for each in heard], **order
-        )
+        self._add_step("expect", sub=lane, messages=[self._build_message_pattern(each) for each in heard], **order)
 
     def _add_silence_and_wait_steps(self, time: int, *, silent: int) -> None:
         """Add a wait of ``time`` ms that expects no messages during the first ``silent`` ms."""
@@ -408,43 +388,14 @@ class _Writer:
         if time > 0:
             self._add_step("wait", time=f"{time}ms")
 
-    def _build_message_pattern(self, lane: str, heard: Heard) -> Object:
+    def _build_message_pattern(self, heard: Heard) -> Object:
         pattern = self._patterns.build_message_pattern(heard.message)
         if heard.message.reply in self._replies:
             reply = pattern["reply"]
             assert isinstance(reply, dict | str)
             kept = reply if isinstance(reply, dict) else {}
             pattern["reply"] = {**kept, "$as": self._replies[heard.message.reply]}
-        return pattern if self._checked is None or lane in self._checked else minimal_response_pattern(pattern)
-
-
-def minimal_response_pattern(pattern: Object) -> Object:
-    """Reduce a response pattern to the parts that later steps depend on: the error check and the saved variables."""
-    kept: Object = {name: pattern[name] for name in ("status", "reply") if name in pattern}
-    kept |= {
-        name: saving for name, each in pattern.items() if name not in kept and (saving := _keep_variable_captures(each))
-    }
-    if not isinstance(pattern.get("json"), dict):
-        return kept
-    error = required_fields(required_fields(pattern["json"]).get("error"))
-    check = {"err_code": error["err_code"]} if "err_code" in error else {"$any": True} if error else {"$absent": True}
-    return {**kept, "json": {**required_fields(kept.get("json")), "error": check}}
-
-
-def _keep_variable_captures(pattern: Json) -> Json:
-    """Reduce a pattern to the parts that save a variable. Return None if it saves none."""
-    if isinstance(pattern, list):
-        items = [_keep_variable_captures(each) for each in pattern]
-        return [each or {"$any": True} for each in items] if any(items) else None
-    if not isinstance(pattern, dict):
-        return None
-    if "$as" in pattern:
         return pattern
-    return {
-        name.replace("$exact", "$object"): saving
-        for name, each in pattern.items()
-        if (saving := _keep_variable_captures(each))
-    } or None
 
 
 def _has_catch_all_subject(step: Step) -> bool:

@@ -17,7 +17,8 @@ from refjs.support.wording import truncate_for_quote
 _INDEX: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})(?: ([^\r]*))?")
 _NOBODY: Final = 503
-_READS: Final = (".INFO", ".GET", ".LIST", ".NAMES")
+_READS: Final = (".INFO", ".GET", ".LIST", ".NAMES", ".compare")
+_REPLICAS: Final = re.compile(r"The replicas differ in (.+)\.")
 ENDINGS: Final = ("connection closed", "the server closed the connection")
 MOMENT: Final = re.compile(r"@(-?\d+)")
 """Matches a time in a recorded message, in ms since the trace began."""
@@ -99,7 +100,7 @@ def operation_name_of_step(step: Step | None) -> str:
 
 
 def is_read_only(step: Step | None) -> bool:
-    """Return whether a step is an API request that does not change the server's state."""
+    """Return whether a step is an API request or a comparison of replicas, which does not change the server's state."""
     return f".{operation_name_of_step(step)}".endswith(_READS)
 
 
@@ -109,6 +110,13 @@ def failing_step(deviation: Deviation) -> Step | None:
         return deviation.step
     steps = () if deviation.trace is None else deviation.trace.steps
     return next((step for step in steps if getattr(step, "lane", None) == deviation.lane), None)
+
+
+def list_diverged_fields(deviation: Deviation) -> list[str]:
+    """Return the fields in which replicas differ, such as ``stream messages``. A wrong setting comes first."""
+    found = _REPLICAS.fullmatch(str(deviation.came))
+    fields = found[1].split(", ") if found and isinstance(failing_step(deviation), Operate) else []
+    return sorted(fields, key=lambda each: (" config." not in each, each != "stream messages", "stream " not in each))
 
 
 def leading_error_code(error: str) -> str:

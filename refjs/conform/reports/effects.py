@@ -13,6 +13,7 @@ from refjs.conform.reports.contrast import (
     error_text_of_response,
     failing_step,
     is_read_only,
+    list_diverged_fields,
     operation_name_of_step,
 )
 from refjs.conform.reports.harm import Harm, classify_harm
@@ -56,17 +57,28 @@ class Effect(NamedTuple):
     surplus: int = 0
     """1 if there are too many messages, -1 if there are too few, and 0 if that is not known."""
 
-    def can_lead_to(self, other: Effect) -> bool:
-        """Return whether a bug with this effect can show as ``other``. A stream's state affects its consumers."""
-        if (self.scope, other.scope) == ("stream", "consumer"):
-            return self.surplus == other.surplus != 0
-        return self.scope == other.scope != "" and self.surplus * other.surplus >= 0
+    def can_lead_to(self, other: Effect, *, is_concise: bool, has_interest: bool) -> bool:
+        """Return whether a bug with this effect can show as ``other``.
+
+        A stream affects its consumers, but a long trace has too many other ways to do that. Consumers affect their
+        stream only if it ``has_interest``, which means that it removes what they no longer want.
+        """
+        if not self.scope or not other.scope:
+            return False
+        if self.scope == other.scope:
+            # A redelivery too many or too few shifts all later ones, so a long trace can show either direction.
+            return self.surplus * other.surplus >= 0 or (self.scope == "consumer" and not is_concise)
+        if self.scope == "consumer":
+            return has_interest and is_concise
+        return self.surplus == other.surplus != 0 or (is_concise and not self.surplus)
 
 
 def find_effect(failure: Deviation) -> Effect:
     """Return the effect of a failure that is not a crash."""
     step, contrast, symptom = failing_step(failure), classify_deviation(failure), symptom_of(failure)
     kind, name = contrast.kind, operation_name_of_step(step)
+    if diverged := list_diverged_fields(failure):
+        return Effect(scope="stream" if diverged[0].startswith("stream") else "consumer")
     if step is None or isinstance(step, Operate | Disrupt) or kind in {Kind.CLOSED, Kind.ORDER}:
         return Effect()
     request = "pull" if is_delivery(step) else symptom.request

@@ -345,22 +345,23 @@ class _Cause(NamedTuple):
     nodes: Sequence[_Node]
     trigger: Trigger
 
-    def rate(self, node: _Node, uses: frozenset[Setting]) -> tuple[bool, bool, bool, int] | None:
-        """Return how well this cause explains a failure whose test has ``uses``, or None if it does not."""
-        needs, is_trace = self.trigger.needs, node.failure.trace is not None
+    def rate(self, node: _Node, trigger: Trigger) -> tuple[bool, bool, bool, int] | None:
+        """Return how well this cause explains a failure with ``trigger``, or None if it does not."""
+        needs, uses, is_trace = self.trigger.needs, trigger.uses, node.failure.trace is not None
         is_same = any(each.check == node.check for each in self.nodes)
-        # A redelivery too many or too few shifts all later ones, so a long trace can show it in either direction.
-        is_shifted = not node.failure.is_concise and node.effect.scope == "consumer"
+        has_interest = any(each.name == "retention" for each in uses)
         leading = [
             each.effect.scope
             for each in self.nodes
-            if each.effect.can_lead_to(node.effect) or (is_shifted and each.effect.scope == "consumer")
+            if each.effect.can_lead_to(node.effect, is_concise=node.failure.is_concise, has_interest=has_interest)
         ]
         is_specific = is_same and is_trace and bool(node.symptom.field or node.symptom.expected)
         is_contained = needs <= uses and (bool(needs) or is_specific)
         # Shrinking can get stuck with a setting that the bug does not need.
         is_similar = is_same and is_trace and 2 * len(needs & uses) >= len(needs) > 0
-        if not ((is_contained and (is_same or leading)) or is_similar):
+        # Another symptom that needs a further operation points to a bug in that operation.
+        can_follow = leading and not (node.failure.is_concise and trigger.operations - self.trigger.uses)
+        if not ((is_contained and (is_same or can_follow)) or is_similar):
             return None
         return is_contained, is_same, node.effect.scope in leading, len(needs)
 
@@ -374,10 +375,10 @@ def _merge_groups_by_trigger(nodes: Sequence[_Node]) -> None:
     for cause in sorted(map(_describe_cause, concise), key=_simplest_cause_first_key):
         node = cause.nodes[0]
         is_open = all(each.effect.scope and not any(each.effect[:2]) for each in cause.nodes)
-        if not (is_open and _join_best_cause(node, cause.trigger.uses, causes)):
+        if not (is_open and _join_best_cause(node, cause.trigger, causes)):
             causes.append(cause)
     left = [group[0] for group in groups if not any(node.failure.is_concise for node in group)]
-    left = [node for node in left if any(node.effect[:2]) or not _join_best_cause(node, node.trigger.uses, causes)]
+    left = [node for node in left if any(node.effect[:2]) or not _join_best_cause(node, node.trigger, causes)]
     unexplained = [node for node in left if node.effect.scope and not any(node.effect[:2])]
     _merge_groups_with_equal_key(unexplained, lambda node: node.check, CONTAINS)
     _merge_groups_with_equal_key(unexplained, lambda node: classify_harm(node.failure), PROBABLE)
@@ -394,8 +395,8 @@ def _simplest_cause_first_key(cause: _Cause) -> tuple[object, ...]:
     return len(cause.trigger.needs), not any(effect[:2]), effect.scope != "stream", cause.nodes[0].simplest_first_key
 
 
-def _join_best_cause(node: _Node, uses: frozenset[Setting], causes: Sequence[_Cause]) -> bool:
-    rated = [(rating, cause) for cause in causes if not node.failure.fatal and (rating := cause.rate(node, uses))]
+def _join_best_cause(node: _Node, trigger: Trigger, causes: Sequence[_Cause]) -> bool:
+    rated = [(rating, cause) for cause in causes if not node.failure.fatal and (rating := cause.rate(node, trigger))]
     for (_, is_same, *_), cause in sorted(rated, key=lambda each: each[0], reverse=True):
         if node.try_merge_into_group(cause.nodes[0], SAME_TRIGGER):
             node.evidence = SAME_TRIGGER if is_same or node.failure.is_concise else PROBABLE

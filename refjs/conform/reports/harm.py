@@ -15,6 +15,8 @@ from refjs.conform.reports.contrast import (
     classify_deviation,
     failing_step,
     format_truncated,
+    is_read_only,
+    list_diverged_fields,
     operation_name_of_step,
 )
 from refjs.conform.reports.steps import plain
@@ -201,6 +203,10 @@ def _classify_field(contrast: Contrast) -> Harm | None:
 
 def _describe_symptom(failure: Deviation) -> str:
     step, contrast = failing_step(failure), classify_deviation(failure)
+    if diverged := list_diverged_fields(failure):
+        owner, _, field = diverged[0].partition(" ")
+        what = "their consumers" if owner == "the" else f"`{field}` of a {owner}"
+        return f"replicas differ in {what}"
     if isinstance(step, Operate | Disrupt):
         return f'the cluster fails at the step "{describe_cluster_step(step)}"'
     name = (
@@ -224,5 +230,7 @@ def _describe_symptom(failure: Deviation) -> str:
 def _describe_outage(step: Step) -> str:
     if isinstance(step, Restart):
         return "the server is killed" if step.kill else "a restart with new settings" if step.setup else "a restart"
+    if is_read_only(step):
+        return ""
     name = step.action if isinstance(step, Operate) else step.fault if isinstance(step, Disrupt) else ""
     return name and _CLUSTER_EVENTS.get(name, "a server of the cluster stops")

@@ -19,6 +19,7 @@ from refjs.conform.reports.contrast import (
     classify_deviation,
     failing_step,
     leading_error_code,
+    list_diverged_fields,
     operation_name_of_step,
 )
 from refjs.conform.reports.features import feature_used_by
@@ -55,6 +56,8 @@ def symptom_of(failure: Deviation) -> Symptom:
         return Symptom(feature_used_by(step), "missing")
     if failure.fatal and failure.test is None:
         return Symptom(operation_name_of_step(failure.earlier[-1]) if failure.earlier else "", "crash")
+    if diverged := list_diverged_fields(failure):
+        return Symptom("replicas", Kind.VALUE.value, diverged[0])
     contrast = classify_deviation(failure)
     field = _MAP_KEY.sub(r"\1", contrast.members[0]) if contrast.members else ""
     if failure.imitation is not None:

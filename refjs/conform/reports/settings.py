@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from refjs.conform.language.matching import Json
-from refjs.conform.reports.contrast import operation_name_of_step
+from refjs.conform.reports.contrast import is_read_only, operation_name_of_step
 from refjs.conform.traces.trace import MARK, Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
 
 _OWNERS: Final = {
@@ -58,7 +58,7 @@ def _settings_of_step(step: Step) -> Iterator[Setting]:
             if step.kill:
                 yield Setting("kill")
             yield from map(Setting, step.setup.used_setting_kinds() if step.setup else ())
-        case Operate() | Disrupt():
+        case Operate() | Disrupt() if not is_read_only(step):
             yield Setting(operation_name_of_step(step))
         case Subscribe() if step.queue:
             yield Setting("queue group")

@@ -17,6 +17,7 @@ from refjs.conform.reports.contrast import (
     classify_deviation,
     failing_step,
     leading_error_code,
+    list_diverged_fields,
     operation_name_of_step,
 )
 from refjs.conform.reports.harm import Harm, classify_harm
@@ -99,6 +100,8 @@ def _find_payloads_not_to_deliver(vector: Vector) -> set[str]:
 
 def _is_data_loss(failure: Deviation, contrast: Contrast, request: str) -> bool:
     expected, actual = contrast.expected, contrast.actual
+    if "stream messages" in list_diverged_fields(failure):
+        return True
     restarted = any(isinstance(step, Restart | Operate | Disrupt) for step in failure.earlier)
     if restarted and classify_harm(failure) in {Harm.LOST, Harm.KEPT, Harm.DUPLICATE}:  # Any request can show these.
         return True

@@ -21,6 +21,7 @@ from refjs.conform.reports.contrast import (
     error_text_of_response,
     failing_step,
     is_read_only,
+    list_diverged_fields,
     operation_name_of_step,
 )
 from refjs.conform.reports.situation import describe_last_action, relies_on_default_echo
@@ -28,7 +29,7 @@ from refjs.conform.reports.steps import describe_value, plain, step_noun_phrase
 from refjs.conform.reports.triggers import find_fatal_steps
 from refjs.conform.running.interpreter import NOTHING_RECEIVED
 from refjs.conform.traces.compare import json_body_of
-from refjs.conform.traces.trace import Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
+from refjs.conform.traces.trace import SETTLED, Ack, Disrupt, Operate, Request, Restart, Step, Subscribe
 from refjs.support.wording import capitalise_first_letter, format_count
 
 _CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
@@ -89,6 +90,9 @@ def _describe_comparison(failure: Deviation) -> str:
             f"{describe_value(failure.expected)}."
         )
     step, contrast = failing_step(failure), classify_deviation(failure)
+    if (diverged := list_diverged_fields(failure)) and failure.expected == SETTLED:
+        control = "On the control, they did not." if failure.expects_control else "They should have agreed."
+        return f"The replicas kept reporting different values for {', '.join(diverged)}. {control}"
     if isinstance(step, Operate | Disrupt):
         outcome = f"ended with `{str(failure.came).rstrip('.')}`. It should have ended with `{failure.expected}`."
         return plain(capitalise_first_letter(f"{step_noun_phrase(step)} {outcome}"))

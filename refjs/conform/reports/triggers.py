@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
@@ -13,6 +14,7 @@ from refjs.conform.traces.trace import Ack, Request, Step, Subscribe
 RECOVERY: Final = Setting("recovery")
 """Stands for every restart, fault and operator action. Each of them makes a server rebuild its state."""
 _PULL: Final = "CONSUMER.MSG.NEXT"
+_CREATES_CONSUMER: Final = re.compile(r"\$JS\.API\.CONSUMER\.(?:DURABLE\.)?CREATE\.([^.]+\.[^.]+)")
 _MEANS: Final = {
     "stream": {"allow_direct", "no_ack"},
     "consumer": {"ack_wait", "deliver_subject", "priority_groups"},
@@ -35,6 +37,12 @@ class Trigger(NamedTuple):
     needs: frozenset[Setting]
     uses: frozenset[Setting]
 
+    @property
+    def operations(self) -> frozenset[Setting]:
+        """The needed API requests, such as a purge. A stream's update is left out, because it can start a timer."""
+        requests = (each for each in self.needs if not each.name and each.owner.startswith(("STREAM.", "CONSUMER.")))
+        return frozenset(requests) - {Setting("STREAM.UPDATE")}
+
 
 def find_trigger(failure: Deviation) -> Trigger:
     """Return the trigger of a failure. The environment and the failed read are needed only if nothing else is."""
@@ -43,6 +51,7 @@ def find_trigger(failure: Deviation) -> Trigger:
         steps = steps[: steps.index(failed) + 1]
     of_client = [step for step in steps if isinstance(step, Request | Ack | Subscribe)]
     changes = _list_kinds(step for step in of_client if not is_read_only(step))
+    changes |= {Setting("CONSUMER.UPDATE")} if _updates_consumer(of_client) else set()
     storage = frozenset(each for each in changes if each.name.startswith(_STORAGE))
     environment = storage | _list_kinds(step for step in steps if not isinstance(step, Request | Ack | Subscribe))
     # Whatever precedes the first request only sets the server up.
@@ -51,6 +60,17 @@ def find_trigger(failure: Deviation) -> Trigger:
     read = _list_kinds([failed] if failed is not None and is_read_only(failed) else [])
     needs = (changes - storage) | recovery if changes - storage else environment or read
     return Trigger(needs, changes | environment | recovery | read)
+
+
+def _updates_consumer(steps: Iterable[Step]) -> bool:
+    """Return whether a consumer gets new settings, other than the timers with which a test provokes a redelivery."""
+    first: dict[str, set[Setting]] = {}
+    for step in steps:
+        if isinstance(step, Request) and (found := _CREATES_CONSUMER.match(step.subject)):
+            settings = {each for each in settings_used_by_steps([step]) if each.name not in {"ack_wait", "backoff"}}
+            if first.setdefault(found[1], settings) != settings:
+                return True
+    return False
 
 
 def _list_kinds(steps: Iterable[Step]) -> frozenset[Setting]:
