@@ -385,6 +385,8 @@ def _collect_results(args: argparse.Namespace, written: list[corpus.Entry], excu
                 )
         except RunInterrupt as interrupt:
             verdicts, results.interrupted = interrupt.report, True
+            if left := len(written) + len(cases) - len(verdicts.outcomes):
+                results.doubts.append(f"The run did not reach {format_count(left, 'further generated case')}.")
         results.verdicts = verdicts = survey.merge_outcomes(verdicts, decided)
         progress.update(description="Grouping failures")
         if args.control is not None:

@@ -211,7 +211,8 @@ def run(  # noqa: PLR0913 (many independent options)
         checked += map(runner.run_exclusive_vector, exclusive)
     except KeyboardInterrupt:
         so_far = {id(each): Outcome(each, Verdict.SKIPPED, INTERRUPTED) for each in entries} | runner.finished
-        raise RunInterrupt(Report(target, runner.profile, [*so_far.values()], errors=runner.errors)) from None
+        # The threads that are still running fail as their servers stop, and those errors are not bugs.
+        raise RunInterrupt(Report(target, runner.profile, [*so_far.values()], errors=[*runner.errors])) from None
     positions = {id(entry): number for number, entry in enumerate(entries)}
     return runner.build_report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
 
