@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import difflib
 import json
+import shlex
 import subprocess
+import sys
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -14,6 +16,7 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.owned import OwnedServer
 from refjs.conform.reports.changed_lines import CoverageError, measure_change, read_profile
 from refjs.conform.reports.coverage import Searched
 from refjs.conform.reports.diffs import DiffError, read_changed_lines
@@ -57,6 +60,13 @@ example.com/m/v2/main.go:18.2,18.16 1 1
 example.com/m/v2/server/main.go:7.13,19.2 9 0
 """
 """The blocks include their braces, as in the profiles of earlier releases of Go."""
+_SERVER: Final = """
+import pathlib, signal, socket, sys
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(pathlib.Path(sys.argv[2]).touch()))
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+while True:
+    listener.accept()[0].sendall(b"INFO")
+"""
 
 
 def _write_diff(folder: Path, old: str = _OLD, new: str = _NEW, name: str = "main.go") -> Path:
@@ -169,3 +179,15 @@ def test_damaged_diff_or_profile_raises_only_its_own_error(tmp_path: Path) -> No
         with suppress(DiffError, CoverageError):
             change = measure_change(read_changed_lines(tmp_path / "diff"), read_profile(tmp_path / "profile"))
             assert sum(map(len, change.not_run.values())) <= change.executable
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_measured", [True, False])
+def test_discarded_server_may_exit_normally_only_if_its_coverage_is_measured(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_measured: bool
+) -> None:
+    """The servers of every cluster are discarded, so no line of cluster code would count as run."""
+    monkeypatch.setenv("GOCOVERDIR", str(tmp_path) if is_measured else "")
+    with OwnedServer(shlex.join([sys.executable, "-c", _SERVER, "{port}", str(tmp_path / "counters")])) as server:
+        server.forget()
+    assert (tmp_path / "counters").exists() is is_measured

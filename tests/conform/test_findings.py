@@ -27,7 +27,7 @@ from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import SETTLED, FormCluster, Operate, Request, Restart, Step, Trace
-from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
+from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_messages, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.conform.vector_findings import findings_of_vector_run
 from tests.support.stream_scenario import Scenario
@@ -359,8 +359,8 @@ def test_a_crash_comes_first_in_its_level() -> None:
 
 
 def test_crashes_with_the_same_stack_trace_are_one_finding() -> None:
-    """Addresses differ between two crashes. Without a stack trace, there is no evidence."""
-    log = "The process exited with code 2.\npanic: nil\ngoroutine {0} [running]:\nserver.{1}(0x{0}f)"
+    """Addresses, process IDs and times differ between two crashes. Without a stack trace, there is no evidence."""
+    log = "Exited with code 2.\n[{0}] 2027/01/08 14:05:0{0}.7 panic: nil\ngoroutine {0} [running]:\nserver.{1}(0x{0}f)"
     logs = [log.format(1, "purge"), log.format(2, "purge"), log.format(1, "restore"), "Exited.", "Exited."]
     crashes = [group_into_findings([failure_from_crash(_restarted(), "", each)])[0] for each in logs]
     assert [len(each.failures) for each in merge_crashes_by_stack_trace(crashes)] == [2, 1, 1, 1]
@@ -512,3 +512,11 @@ def test_follower_that_ignores_a_changed_filter_is_one_finding() -> None:
         describe_failure(second)
         == "The replicas kept reporting different values for stream num_deleted. They should have agreed."
     )
+
+
+def test_fault_in_every_delivery_is_one_finding_whatever_else_the_vectors_set() -> None:
+    """The vectors have different rules and settings, and miss their messages in different ways."""
+    change = Change(in_messages(lambda message: None if message.reply.startswith(b"$JS.ACK.") else message))
+    chosen = ["CON-PUL-006/?", "CON-PUL-01[23]/1", "CON-POS-00[346]/1", "CON-PSH-00[15]/1", "CON-PRI-002/1"]
+    [finding] = findings_of_vector_run(disguised(chosen, change))
+    assert finding.explains > 7

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -242,6 +243,8 @@ class OwnedServer:
 
     def forget(self, *, keeps_address: bool = False) -> None:
         """Kill the server, delete its store and discard its custom settings."""
+        if os.environ.get("GOCOVERDIR") and self._process is not None and _is_server_ready(self.target):
+            self._signal_wait_and_kill_group(signal.SIGTERM)  # A killed Go program writes no coverage.
         self._signal_wait_and_kill_group(signal.SIGKILL)
         shutil.rmtree(self._store_dir, ignore_errors=True)
         self._settings, self.is_earlier = {}, False

@@ -64,7 +64,7 @@ def measure_coverage(
     found = list(doubts)
     for need, count in missed.items():
         if count > _DROPPED_MAX * (count + ran[need]):
-            kind = "" if need is None else f" that need{'s' * (count == 1)} {need}"
+            kind = "" if need is None else f" that {'needs' if count == 1 else 'need'} {need}"
             found.append(f"{format_count(count, 'vector')}{kind} did not run.")
     if unmatched := sum(each.reason == NOT_ON_CONTROL for each in outcomes):
         found.append(f"The control could not run {format_count(unmatched, 'vector')} that failed.")

@@ -57,11 +57,11 @@ class Effect(NamedTuple):
     surplus: int = 0
     """1 if there are too many messages, -1 if there are too few, and 0 if that is not known."""
 
-    def can_lead_to(self, other: Effect, *, is_concise: bool, has_interest: bool) -> bool:
+    def can_lead_to(self, other: Effect, *, is_concise: bool, needs_consumers: bool) -> bool:
         """Return whether a bug with this effect can show as ``other``.
 
-        A stream affects its consumers, but a long trace has too many other ways to do that. Consumers affect their
-        stream only if it ``has_interest``, which means that it removes what they no longer want.
+        A stream affects its consumers, but a long trace has too many other ways to do that. Consumers affect a
+        stream only if it ``needs_consumers`` to copy messages or to remove them.
         """
         if not self.scope or not other.scope:
             return False
@@ -69,7 +69,7 @@ class Effect(NamedTuple):
             # A redelivery too many or too few shifts all later ones, so a long trace can show either direction.
             return self.surplus * other.surplus >= 0 or (self.scope == "consumer" and not is_concise)
         if self.scope == "consumer":
-            return has_interest and is_concise
+            return needs_consumers and is_concise
         return self.surplus == other.surplus != 0 or (is_concise and not self.surplus)
 
 
@@ -79,12 +79,16 @@ def find_effect(failure: Deviation) -> Effect:
     kind, name = contrast.kind, operation_name_of_step(step)
     if diverged := list_diverged_fields(failure):
         return Effect(scope="stream" if diverged[0].startswith("stream") else "consumer")
+    if step is None and failure.place.startswith("(expect") and kind in {Kind.NO_ANSWER, Kind.TOO_FEW}:
+        return Effect(scope="consumer", surplus=-1)  # The vector waits for several subscriptions.
     if step is None or isinstance(step, Operate | Disrupt) or kind in {Kind.CLOSED, Kind.ORDER}:
         return Effect()
     request = "pull" if is_delivery(step) else symptom.request
     skipped, added = (None if contrast.members else _find_check(request, each) for each in contrast[2:])
     if request == "pull" and kind is Kind.ACCEPTED:  # A message has arrived in place of the status.
         skipped = None
+    if added is not None and added.code == "404":  # That status has come in place of a message.
+        added = None
     surplus = _SURPLUS.get(classify_harm(failure) or Harm.CHANGED, 0)
     if name == "publish" and kind is Kind.ACCEPTED:
         surplus = 1

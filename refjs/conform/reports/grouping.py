@@ -31,7 +31,7 @@ from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.severity import ORDER
-from refjs.conform.reports.triggers import Trigger, find_fatal_steps, find_trigger
+from refjs.conform.reports.triggers import Trigger, find_fatal_steps, find_trigger, list_shared_settings
 from refjs.conform.running.interpreter import step_index_from_location
 from refjs.core.types.profile import RELEASES
 
@@ -42,8 +42,9 @@ NEVER_RIGHT: Final = "no vector got this right"
 CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
 SAME_TRIGGER: Final = "the test contains the trigger of the main failure"
 PROBABLE: Final = "the trace was not shrunk, and has another symptom, so it may have another cause"
+BASIC: Final = "same harm as in several tests that use no special setting"
 SAME_FIELD: Final = "same wrong field, which does not depend on the stored messages"
-SAME_INPUT: Final = "the server does not survive the same field of a request"
+SAME_INPUT: Final = "the server does not survive the same request or field"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
 SAME_FLOOR: Final = "both tests show a wrong ack floor of a new consumer"
 SAME_STACK: Final = "same stack trace"
@@ -51,8 +52,10 @@ CONSEQUENCE: Final = "occurs only together with the main failure"
 
 _CREATES_CONSUMER: Final = ("CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
 _NEGATIVE: Final = re.compile(r"^-\d+")
+_BASIC_TESTS: Final = 3
+"""One or two tests without a trigger may still depend on something rare, such as a subject or a timing."""
 _STACK_LINES: Final = 3
-_VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+")
+_VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+|\[\d+\] |\d{4}[/-]\d\d[/-]\d\d[ T][\d:.]+")
 """Matches the parts of a stack trace that differ between two crashes with one cause."""
 
 
@@ -89,6 +92,10 @@ class _Node:
     @cached_property
     def effect(self) -> Effect:
         return Effect() if self.failure.fatal else find_effect(self.failure)
+
+    @property
+    def uses_streams(self) -> bool:
+        return any(operation_name_of_step(step) == "STREAM.CREATE" for step in self.failure.earlier)
 
     @property
     def check(self) -> Symptom:
@@ -253,20 +260,27 @@ def _link_by_check(nodes: Sequence[_Node]) -> None:
 
 
 def _link_crashes(nodes: Sequence[_Node]) -> None:
-    """Link the crashes and dropped connections whose last requests share a field and its value.
+    """Link the crashes and dropped connections whose last requests share their endpoint, or a field and its value.
 
     One mistake, such as an unchecked offset, is often in several handlers, which have different stack traces.
     """
-    earlier: list[tuple[_Node, set[tuple[str, str]], list[str]]] = []
+    earlier: list[tuple[_Node, set[tuple[str, str]], str]] = []
     for node in (each for each in nodes if each.failure.fatal or each.symptom.kind == Kind.CLOSED):
-        settings = settings_used_by_steps(find_fatal_steps(node.failure))
-        fields = {(each.name, _NEGATIVE.sub("-", each.value)) for each in settings if each.name}
-        panic = _VARYING.sub("", node.failure.log).splitlines()[1:2]
+        steps = find_fatal_steps(node.failure)
+        fields = {(each.name, _NEGATIVE.sub("-", each.value)) for each in settings_used_by_steps(steps) if each.name}
+        panic = _find_panic_message(node.failure.log)
+        fields |= {(name, panic) for name in map(operation_name_of_step, steps) if panic and "." in name}
         for other, other_fields, other_panic in earlier:
             if fields & other_fields and (panic == other_panic or not panic or not other_panic):
                 node.root.fix = ()  # Each handler may have been fixed in another release.
                 node.try_merge_into_group(other, SAME_INPUT)
         earlier.append((node, fields, panic))
+
+
+def _find_panic_message(log: str) -> str:
+    """Return the message of a crash. It follows the exit code, except that Python prints it last."""
+    lines = _VARYING.sub("", log).splitlines()[1:] or [""]
+    return lines[-1] if lines[0].startswith("Traceback") else lines[0]
 
 
 def _stateless_field_key(node: _Node) -> Hashable:
@@ -349,12 +363,7 @@ class _Cause(NamedTuple):
         """Return how well this cause explains a failure with ``trigger``, or None if it does not."""
         needs, uses, is_trace = self.trigger.needs, trigger.uses, node.failure.trace is not None
         is_same = any(each.check == node.check for each in self.nodes)
-        has_interest = any(each.name == "retention" for each in uses)
-        leading = [
-            each.effect.scope
-            for each in self.nodes
-            if each.effect.can_lead_to(node.effect, is_concise=node.failure.is_concise, has_interest=has_interest)
-        ]
+        leading = [each.effect.scope for each in self.nodes if _can_lead_to(each, node, trigger)]
         is_specific = is_same and is_trace and bool(node.symptom.field or node.symptom.expected)
         is_contained = needs <= uses and (bool(needs) or is_specific)
         # Shrinking can get stuck with a setting that the bug does not need.
@@ -368,6 +377,7 @@ class _Cause(NamedTuple):
 
 def _merge_groups_by_trigger(nodes: Sequence[_Node]) -> None:
     """Attach each group that shows a wrong state to the simpler group that explains it best, if there is one."""
+    _link_to_basic_failure(nodes)
     groups = _group_nodes_by_key(nodes, lambda node: id(node.root))
     concise = [kept for group in groups if (kept := [node for node in group if node.failure.is_concise])]
     concise = [[node for node in group if not all(node.effect[:2])] or group for group in concise]
@@ -382,6 +392,23 @@ def _merge_groups_by_trigger(nodes: Sequence[_Node]) -> None:
     unexplained = [node for node in left if node.effect.scope and not any(node.effect[:2])]
     _merge_groups_with_equal_key(unexplained, lambda node: node.check, CONTAINS)
     _merge_groups_with_equal_key(unexplained, lambda node: classify_harm(node.failure), PROBABLE)
+
+
+def _link_to_basic_failure(nodes: Sequence[_Node]) -> None:
+    """Link all missing or surplus messages to those that several tests show without any trigger."""
+    of_state = [node for node in nodes if node.effect.surplus and not any(node.effect[:2]) and node.uses_streams]
+    plain = (node for node in of_state if node.failure.is_concise and not node.trigger.needs)
+    for alike in _group_nodes_by_key(plain, lambda node: node.effect):
+        if len({node.test for node in alike}) >= _BASIC_TESTS:
+            basic = min(alike, key=lambda node: node.simplest_first_key)
+            for node in of_state:
+                if node.effect.surplus == basic.effect.surplus and _can_lead_to(basic, node, node.trigger):
+                    node.try_merge_into_group(basic, BASIC)
+
+
+def _can_lead_to(cause: _Node, node: _Node, trigger: Trigger) -> bool:
+    is_fed = any(each.name.startswith(("retention", "mirror.", "sources")) for each in trigger.uses)
+    return cause.effect.can_lead_to(node.effect, is_concise=node.failure.is_concise, needs_consumers=is_fed)
 
 
 def _describe_cause(nodes: Sequence[_Node]) -> _Cause:
@@ -489,7 +516,10 @@ def _build_finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
     causes = [node for node in group if node.position not in consequences] or list(group)
     new = [node for node in group if node.failure.excused is None]
     telling = [node for node in new if node.position not in consequences or _shows_message_count(node)]
-    shown = min(_select_most_reliable(telling or new or causes), key=_most_informative_first_key)
+    shared = list_shared_settings([node.failure for node in causes])
+    shown = min(
+        _select_most_reliable(telling or new or causes), key=lambda node: _most_informative_first_key(node, shared)
+    )
     named = min(
         _select_most_reliable(causes),
         key=lambda node: (node.simplest_first_key[:2], node.failure.vector, node.position),
@@ -521,13 +551,17 @@ def _select_most_reliable(nodes: Sequence[_Node]) -> Iterator[_Node]:
     return (node for node in nodes if kind(node) == best)
 
 
-def _most_informative_first_key(node: _Node) -> tuple[object, ...]:
-    """Return a sort key that puts first the failure from which a reader learns the most."""
+def _most_informative_first_key(node: _Node, shared: Sequence[str]) -> tuple[object, ...]:
+    """Return a sort key that puts first the failure from which a reader learns the most.
+
+    A test can meet a bug by chance. It is about the bug if its rule mentions the ``shared`` settings of all tests.
+    """
     failure = node.failure
     rank = levels.deviation_sort_key(failure) if failure.trace is None else ()
     about_rule = bool(node.rule) and rules.mentions_symptom(node.rule, failure)
     return (
         failure.severity is not Severity.SECURITY,
+        -rules.count_mentions(node.rule, shared),
         rank,
         not _shows_message_count(node),
         not about_rule,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Final
 
@@ -38,6 +38,11 @@ def mentions_symptom(rule: str, failure: Deviation) -> bool:
     symptom = symptom_of(failure)
     code = symptom.expected or (symptom.actual if symptom.actual.isdecimal() else "")
     return not _split_words(rule).isdisjoint({symptom.field.rpartition(".")[2].lower(), code.lower()})
+
+
+def count_mentions(rule: str, settings: Iterable[str]) -> int:
+    """Return how many of ``settings`` a rule mentions."""
+    return sum(not _split_words(rule).isdisjoint(each.lower().split()) for each in settings)
 
 
 def with_cited_rules(failure: Deviation) -> Deviation:

@@ -82,7 +82,7 @@ def list_shared_settings(failures: Sequence[Deviation]) -> list[str]:
     """Return the names of the settings that all those failures need whose tests have no spare steps."""
     needs = [find_trigger(each).needs for each in failures if each.is_concise]
     shared = frozenset.intersection(*needs) if needs else ()
-    return sorted({each.value.strip('"') + " " * bool(each.value) + each.name for each in shared if each.name})
+    return sorted({f"{each.value.strip('"')} {each.name}".lstrip() for each in shared if each.name})
 
 
 def is_delivery(step: Step | None) -> bool:
