@@ -43,6 +43,7 @@ from refjs.server.listeners import Listeners
 from refjs.server.log.logs import Log
 from refjs.server.machine.capacity import measure_default_limits
 from refjs.server.machine.clock import Clock
+from refjs.server.machine.compression import choose_block_codec
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.gauges import Gauges
 from refjs.server.machine.zones import KnownZones
@@ -427,7 +428,7 @@ class Server:
             operators.log_trusted_operators(security, resolver.preload, self._crypto.signature_matches, self.log)
             resolver = replace(resolver, preload=operators.filter_trusted_preload(resolver, security, self.log))
             claims = operators.open_claim_store(resolver, self.log, security.system_account)
-        self._outside = ExternalServices(claims, self._keys, KnownZones())
+        self._outside = ExternalServices(claims, self._keys, KnownZones(), choose_block_codec())
         return security
 
     def _build_security_config(self, options: ServerOptions) -> SecurityConfig:

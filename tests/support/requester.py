@@ -47,12 +47,23 @@ class Requester:
         """Also subscribe to ``subject``."""
         self._session.write(wire.sub(subject.encode(), b"2"))
 
+    def stop_listening(self) -> None:
+        """End the subscription that ``listen`` made."""
+        self._session.write(wire.unsub(b"2"))
+
     def ask(self, endpoint: str, body: bytes | Json = b"") -> dict[str, Json]:
         """Send a request to ``$JS.API.<endpoint>``, and return the response's JSON without any headers."""
         text = body if isinstance(body, bytes) else json.dumps(body).encode()
         shown = self.request("$JS.API." + endpoint, text)
         answer: dict[str, Json] = json.loads(shown[shown.index(b"{") :])
         return answer
+
+    def pull(self, stream: str, consumer: str) -> str:
+        """Fetch one message without waiting. Return its ack subject, or an empty string if there is no message."""
+        self.publish(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", b"_R.pull", b'{"batch":1,"no_wait":true}')
+        session = self._session
+        session.read_until(lambda: bool(session.messages), _TIMEOUT_SECONDS)
+        return session.messages.pop(0).reply.decode()
 
     def receive(self) -> tuple[bytes, bytes]:
         """Return the subject and the body of the next message."""

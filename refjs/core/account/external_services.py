@@ -1,4 +1,4 @@
-"""The external services that operator mode and auth callout need: JWT storage, server keys and time zones.
+"""The external services of a broker: JWT storage, server keys, time zones and the compression of backups.
 
 The I/O layer implements the interfaces in this module with real files and cryptography. A broker that uses neither
 operator mode nor auth callout gets stub implementations.
@@ -7,10 +7,13 @@ operator mode nor auth callout gets stub implementations.
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Final, Protocol, final
+from typing import TYPE_CHECKING, Final, Protocol, final
 
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.units import MINUTE, SECOND, Nanos
+
+if TYPE_CHECKING:
+    from refjs.core.storage.s2 import BlockCodec
 
 NOT_SUPPORTED: Final = "operation not supported"
 LOOKUP_TIMEOUT: Final[Nanos] = 19 * SECOND // 10
@@ -151,3 +154,5 @@ class ExternalServices:
     claims: ClaimStore = field(default_factory=MemoryClaims)
     identity: Identity = field(default_factory=NoIdentity)
     zones: TimeZones = field(default_factory=OnlyUtc)
+    block_codec: BlockCodec | None = None
+    """What compresses backups, or None to leave them uncompressed."""

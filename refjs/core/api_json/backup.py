@@ -118,6 +118,9 @@ _CONSUMER: Final = Struct(
         ),
     },
 )
+_STREAM_FILE: Final = Struct("server.FileStreamInfo", {"name": TEXT})
+# Without a field of its own, the store's ``Name`` would be read as the configuration's ``name``.
+_CONSUMER_FILE: Final = Struct("server.FileConsumerInfo", {**CONSUMER_CONFIG.fields, "Name": TEXT})
 
 
 @final
@@ -199,6 +202,20 @@ def decode_consumer_backup(text: bytes) -> ConsumerBackup | str:
         if seq is not None:
             backup.redelivered[seq] = int(count)
     return backup
+
+
+def decode_stream_file_name(text: bytes) -> str | None:
+    """Return the name in a stream's ``meta.inf``, or None if the file is invalid (STR-SNAP-006)."""
+    record = decode_leniently(text, _STREAM_FILE)
+    return None if isinstance(record, str) else record.get_string("name")
+
+
+def decode_consumer_file(text: bytes) -> ConsumerBackup | str:
+    """Decode a consumer's ``meta.inf`` to a backup without a state, or return an error message (STR-SNAP-006)."""
+    record = decode_leniently(text, _CONSUMER_FILE)
+    if isinstance(record, str):
+        return record
+    return ConsumerBackup(read_consumer_config(record), SequenceInfo(), SequenceInfo())
 
 
 def _read_sequence_info(record: Record | None) -> SequenceInfo:

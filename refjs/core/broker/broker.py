@@ -122,7 +122,7 @@ class Broker:
             now,
         )
         outside = outside if outside is not None else ExternalServices()
-        self.engine.zones = outside.zones
+        self.engine.zones, self.engine.block_codec = outside.zones, outside.block_codec
         self.accounts = self.engine.accounts
         self._fsyncs = self.engine.router.fsyncs
         self.sharing = Sharing(self.engine)

@@ -37,6 +37,7 @@ from refjs.core.types.units import SECOND, ConnId, Nanos, Subject
 
 if TYPE_CHECKING:
     from refjs.core.engine.observer import Change
+    from refjs.core.storage.s2 import BlockCodec
     from refjs.core.stream.incremental_state import Discarded
     from refjs.core.stream.store import SubjectChain
 
@@ -85,8 +86,8 @@ class Engine:
 
     __slots__ = (
         "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
-        "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open", "gates", "hooks",
-        "is_jetstream_ended", "lines", "logs", "now", "on_entry_applied",
+        "block_codec", "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open", "gates",
+        "hooks", "is_jetstream_ended", "lines", "logs", "now", "on_entry_applied",
         "options", "outputs", "postponed", "profile", "receipts", "rng",
         "router", "secrets", "shutdown_hooks", "timers", "turn", "zones",
     )  # fmt: skip
@@ -111,6 +112,7 @@ class Engine:
         self.crypto = crypto
         self.zones: TimeZones = OnlyUtc()
         """The time zone database for message schedules (STR-SCH-002)."""
+        self.block_codec: BlockCodec | None = None
         self.profile = options.profile
         self.logs = logs
         self.cluster_view = cluster_view

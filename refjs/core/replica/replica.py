@@ -487,6 +487,7 @@ class Replica:
         if not self.restoring and self.stream.config.first_seq:  # Keep the backup's sequence numbers.
             self._recreate_stream_if_unused(replace(self.stream.config, first_seq=0))
         self.restoring = entry.more
+        paging.allow_large_cache(self.stream.store, is_allowed=True)
         restore_messages(self.stream, entry.messages, entry.last_seq, entry.timestamp)
         if self.stream.config.mirror is not None:
             self.positions.set_mirror_position(self.stream.store.last_seq)
@@ -507,6 +508,7 @@ class Replica:
             config = decode_stream_config(entry.config)
             self._recreate_stream_if_unused(config)
             self.stream.config = config
+            paging.allow_large_cache(self.stream.store, is_allowed=False)
         if self.restoring:  # The server stopped in the middle of the restore.
             self.restoring = False
             self.stream.store.clear()

@@ -9,29 +9,34 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.core.storage.codec import CorruptData, encode_varint, zigzag_encode
+from refjs.core.types.digits import U64_MAX
 from refjs.core.types.units import Nanos, Seq
 
 MAGIC: Final = b"NATSARC1"
 END: Final = bytes(5)
+STATE: Final = b"state.json"
+CONSUMERS: Final = b"consumers/"
 
 _INVALID: Final = "archive: invalid archive stream"
 _RECORD_MAX: Final = 128 << 20
-_NUMBER_MAX: Final = 10
-"""The maximum length of a varint, in bytes."""
+_MORE: Final = 0x80
+_BITS_MAX: Final = 70
+_NUMBERS: Final = 5
+_HEAD_MAX: Final = 10 * _NUMBERS
 
 
 @final
 class ArchiveRecord:
     """One record of a backup archive. ``seq`` is 0 if the record is not a message."""
 
-    __slots__ = ("data", "headers", "name", "seq", "ts")
+    __slots__ = ("body", "header_size", "name", "seq", "ts")
 
-    def __init__(self, name: bytes, ts: Nanos, seq: Seq, headers: bytes, data: bytes) -> None:
+    def __init__(self, name: bytes, ts: Nanos, seq: Seq, header_size: int, body: bytes) -> None:
         self.name = name
         self.ts = ts
         self.seq = seq
-        self.headers = headers
-        self.data = data
+        self.header_size = header_size
+        self.body = body
 
 
 def encode_record(name: bytes, ts: Nanos, seq: Seq, header_size: int, body: bytes) -> bytes:
@@ -58,6 +63,8 @@ class ArchiveReader:
     def __init__(self) -> None:
         self._rest = bytearray()
         self._began = False
+        self._needed = 0
+        """The size of the incomplete record, or 0 if it is not known yet."""
         self.ended = False
         """Whether the end marker has been read. Any data after the end marker is ignored."""
 
@@ -71,20 +78,13 @@ class ArchiveReader:
             if len(self._rest) < len(MAGIC):
                 return []
             if not self._rest.startswith(MAGIC):
-                raise CorruptData("backups of releases before 2.15 are not supported by refjs")
+                raise CorruptData(_INVALID)
             self._began = True
             at = len(MAGIC)
-        records: list[ArchiveRecord] = []
-        while not self.ended:
-            record, end = self._read_record(at)
-            if end == 0:
-                break
-            at = end
-            if record is None:
-                self.ended = True
-            else:
-                records.append(record)
         del self._rest[:at]
+        records: list[ArchiveRecord] = []
+        if len(self._rest) >= self._needed:
+            del self._rest[: self._read_records(bytes(self._rest), records)]
         return records
 
     def end(self) -> None:
@@ -92,41 +92,44 @@ class ArchiveReader:
         if not self.ended:
             raise CorruptData(_INVALID if self._rest else "EOF")
 
-    def _read_record(self, at: int) -> tuple[ArchiveRecord | None, int]:
-        """Return the record at offset ``at`` and its end offset.
+    def _read_records(self, data: bytes, records: list[ArchiveRecord]) -> int:
+        """Append the complete records in ``data`` to ``records``, and return their total size."""
+        at = self._needed = 0
+        while not self.ended:
+            numbers, name = _read_head(data, at)
+            if not name:
+                break
+            name_size, ts, seq, header_size, size = numbers
+            if name_size + header_size + size > _RECORD_MAX or ts > U64_MAX:
+                raise CorruptData(_INVALID)
+            body = name + name_size
+            end = body + header_size + size
+            if end > len(data):
+                self._needed = end - at
+                break
+            at = end
+            if seq or any(numbers):
+                timestamp = ts >> 1 if ts & 1 == 0 else -((ts + 1) >> 1)
+                records.append(ArchiveRecord(data[name:body], timestamp, seq, header_size, data[body:end]))
+            else:
+                self.ended = True
+        return at
 
-        At the archive's end marker, None is returned in place of a record. If the record has not arrived completely,
-        the returned end offset is 0.
-        """
-        numbers: list[int] = []
-        while len(numbers) < len(END):
-            number, at = self._read_varint(at)
-            if at == 0:
-                return None, 0
-            numbers.append(number)
-        name_size, ts, seq, header_size, size = numbers
-        if not any(numbers):
-            return None, at
-        if name_size + header_size + size > _RECORD_MAX:
-            raise CorruptData(_INVALID)
-        body = at + name_size
-        data = body + header_size
-        end = data + size
-        if end > len(self._rest):
-            return None, 0
-        rest = self._rest
-        timestamp = ts >> 1 if ts & 1 == 0 else -((ts + 1) >> 1)
-        return ArchiveRecord(bytes(rest[at:body]), timestamp, seq, bytes(rest[body:data]), bytes(rest[data:end])), end
 
-    def _read_varint(self, at: int) -> tuple[int, int]:
-        """Return the varint at offset ``at`` and its end offset. The end offset is 0 if the varint is incomplete."""
-        number = shift = 0
-        for index in range(at, min(at + _NUMBER_MAX, len(self._rest))):
-            byte = self._rest[index]
-            number |= (byte & 0x7F) << shift
-            if byte < 0x80:  # noqa: PLR2004 - the last byte of a varint
-                return number, index + 1
+def _read_head(data: bytes, at: int) -> tuple[list[int], int]:
+    """Return the five varints at offset ``at`` and their end offset. The end offset is 0 if they are incomplete."""
+    numbers: list[int] = []
+    number = shift = 0
+    for byte in data[at : at + _HEAD_MAX]:
+        at += 1
+        if byte >= _MORE:
+            number |= byte - _MORE << shift
             shift += 7
-        if len(self._rest) - at >= _NUMBER_MAX:
-            raise CorruptData(_INVALID)
-        return 0, 0
+            if shift >= _BITS_MAX:
+                raise CorruptData(_INVALID)
+        else:
+            numbers.append(number | byte << shift)
+            if len(numbers) == _NUMBERS:
+                return numbers, at
+            number = shift = 0
+    return numbers, 0

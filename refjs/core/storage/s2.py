@@ -1,20 +1,21 @@
 """The S2 stream format, an extension of Snappy framing that is used for stream backups (STR-SNAP-004).
 
 An S2 stream is a sequence of frames: a format identifier, followed by blocks that each carry a checksum of their
-contents. This module reads both compressed and uncompressed blocks. The module writes only uncompressed blocks, which
-every reader accepts, because compressing the data would take longer than sending it.
+contents. The core reads compressed blocks by itself, but compresses only if its embedder supplies a ``BlockCodec``.
 """
 
 from __future__ import annotations
 
-from typing import Final, final
+from typing import Final, Protocol, final
 
-from refjs.core.storage.codec import CorruptData
+from refjs.core.storage.codec import CorruptData, Reader
 from refjs.core.storage.crc32c import crc32c
 
 MARK: Final = b"\xff\x06\x00\x00S2sTwO"
 BLOCK_MAX: Final = 1 << 20
 """The recommended maximum number of bytes in one block."""
+READ_MAX: Final = 4 << 20
+"""The largest block that the format allows."""
 
 _MARKS: Final = (b"S2sTwO", b"sNaPpY")
 _COMPRESSED: Final = 0x00
@@ -23,18 +24,56 @@ _MARK: Final = 0xFF
 _MAY_BE_SKIPPED: Final = 0x80
 _HEAD: Final = 4
 _CHECKSUM: Final = 4
-_READ_MAX: Final = 4 << 20
 _CORRUPT: Final = "s2: corrupt input"
 _MASK: Final = 0xA282EAD8
+_LITERAL: Final = 0
+_NEAR_COPY: Final = 1
+_COPY: Final = 2
+_SHORT_LITERAL: Final = 60
+_SHORT_REPEAT: Final = 8
+_LONG_REPEATS: Final = (8, 260, 65_540)
+"""The smallest length of a repeat whose length takes one, two or three more bytes."""
+
+
+class BlockCodec(Protocol):
+    """The operations on blocks that a library can do better than the core."""
+
+    def encode_frames(self, data: bytes) -> bytes:
+        """Return frames that hold ``data``, without the format identifier."""
+
+    def decompress(self, block: bytes, size_max: int) -> bytes | None:
+        """Return the contents of a block of at most ``size_max`` bytes, or None to leave it to the core's decoder."""
+
+    def crc32c(self, data: bytes) -> int:
+        """Return the CRC-32C of ``data``."""
+
+
+@final
+class NoCompression:
+    """The codec of a core without libraries. It writes uncompressed blocks, which every reader accepts."""
+
+    def encode_frames(self, data: bytes) -> bytes:
+        """Return uncompressed frames."""
+        return b"".join([encode_uncompressed_frame(data[at : at + BLOCK_MAX]) for at in range(0, len(data), BLOCK_MAX)])
+
+    def decompress(self, block: bytes, size_max: int) -> bytes | None:
+        """Leave every block to the core's decoder."""
+        return None
+
+    def crc32c(self, data: bytes) -> int:
+        """Return the CRC-32C of ``data``."""
+        return crc32c(data)
+
+
+NO_COMPRESSION: Final = NoCompression()
 
 
 def encode_uncompressed_frame(data: bytes) -> bytes:
     """Return a frame that holds ``data`` uncompressed."""
-    return b"\x01%b%b%b" % ((len(data) + _CHECKSUM).to_bytes(3, "little"), _checksum(data), data)
+    return b"\x01%b%b%b" % ((len(data) + _CHECKSUM).to_bytes(3, "little"), _mask_checksum(crc32c(data)), data)
 
 
-def _checksum(data: bytes) -> bytes:
-    plain = crc32c(data)
+def _mask_checksum(plain: int) -> bytes:
     return ((plain >> 15 | plain << 17) + _MASK & 0xFFFF_FFFF).to_bytes(_CHECKSUM, "little")
 
 
@@ -45,25 +84,34 @@ class S2Reader:
     Invalid input raises ``CorruptData`` with nats-server's error text.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, codec: BlockCodec = NO_COMPRESSION) -> None:
+        self._codec = codec
         self._rest = bytearray()
         self._marked = False
 
-    def feed(self, data: bytes) -> bytes:
-        """Add a chunk of the stream, and return the decoded contents of the frames that the chunk completes."""
+    def add(self, data: bytes) -> int:
+        """Add a chunk of the stream, and return the number of bytes that have not been decoded yet."""
+        self._rest += data
+        return len(self._rest)
+
+    def has_frame(self) -> bool:
+        """Return whether ``read`` has something to do."""
         rest = self._rest
-        rest += data
+        return len(rest) >= _HEAD and (self._first_frame_size() <= len(rest) or not (self._marked or rest[0] == _MARK))
+
+    def _first_frame_size(self) -> int:
+        return _HEAD + int.from_bytes(self._rest[1:_HEAD], "little")
+
+    def read(self, wanted: int) -> bytes:
+        """Decode complete frames until they have given ``wanted`` bytes. A few bytes can decode to gigabytes."""
         found: list[bytes] = []
-        at = 0
-        while len(rest) - at >= _HEAD:
-            end = at + _HEAD + int.from_bytes(rest[at + 1 : at + _HEAD], "little")
-            if not self._marked and rest[at] != _MARK:
+        while wanted > 0 and self.has_frame():
+            kind, size = self._rest[0], self._first_frame_size()
+            if not self._marked and kind != _MARK:
                 raise CorruptData(_CORRUPT)
-            if end > len(rest):
-                break
-            found.append(self._decode_frame(rest[at], bytes(rest[at + _HEAD : end])))
-            at = end
-        del rest[:at]
+            found.append(self._decode_frame(kind, bytes(self._rest[_HEAD:size])))
+            del self._rest[:size]
+            wanted -= max(len(found[-1]), size)
         return b"".join(found)
 
     def end(self) -> None:
@@ -83,102 +131,65 @@ class S2Reader:
             return b""
         if len(body) < _CHECKSUM:
             raise CorruptData(_CORRUPT)
-        data = body[_CHECKSUM:] if kind == _PLAIN else decompress_block(body[_CHECKSUM:])
-        if _checksum(data) != body[:_CHECKSUM]:
+        data = body[_CHECKSUM:]
+        if kind == _COMPRESSED:
+            data = self._codec.decompress(data, READ_MAX) or decompress_block(data)
+        if _mask_checksum(self._codec.crc32c(data)) != body[:_CHECKSUM]:
             raise CorruptData(f"{_CORRUPT}, crc mismatch")
         return data
 
 
 def decompress_block(data: bytes) -> bytes:
     """Decompress one block. Raise ``CorruptData`` if the block is invalid."""
-    reader = _Block(data)
+    reader = Reader(data)
     try:
-        return reader.decompress_contents()
-    except IndexError as error:
+        size = reader.u64()
+        out = _expand_elements(data, reader.offset, size) if size <= READ_MAX else b""
+    except (CorruptData, IndexError) as error:
         raise CorruptData(_CORRUPT) from error
+    if len(out) != size:
+        raise CorruptData(_CORRUPT)
+    return out
 
 
-@final
-class _Block:
-    """A decoder for one compressed block, which consists of literals and back-references to earlier output."""
-
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-        self._at = 0
-        self._out = bytearray()
-        self._distance = 0
-
-    def decompress_contents(self) -> bytes:
-        """Return the decompressed block. Raise ``IndexError`` if the block is truncated."""
-        size = self._read_decoded_size()
-        data, out = self._data, self._out
-        while self._at < len(data):
-            tag = data[self._at]
-            self._at += 1
-            if tag & 3 == 0:
-                self._copy_literal(self._read_literal_length(tag >> 2))
-            else:
-                self._copy_match(self._read_back_reference(tag))
-            if len(out) > size:
-                break
-        if len(out) != size:
+def _expand_elements(data: bytes, at: int, size: int) -> bytes:
+    """Expand a block's literals and back-references. This is one loop, because a block has many thousands of them."""
+    out, end, done, distance = bytearray(), len(data), 0, 0
+    while at < end:
+        tag = data[at]
+        kind, length = tag & 3, (tag >> 2) + 1
+        if kind == _LITERAL:
+            at += 1
+            if length > _SHORT_LITERAL:
+                at += length - _SHORT_LITERAL
+                length = int.from_bytes(data[at - length + _SHORT_LITERAL : at], "little") + 1
+            out += data[at : at + length]
+            at += length
+            done += length
+            continue
+        if kind == _NEAR_COPY:
+            near, length = tag >> 5 << 8 | data[at + 1], (tag >> 2 & 7) + 4
+            at += 2
+            if near:
+                distance = near
+            elif length > _SHORT_REPEAT:  # In S2, the distance 0 repeats the previous one, with a longer length.
+                extra = length - _SHORT_REPEAT
+                length = int.from_bytes(data[at : at + extra], "little") + _LONG_REPEATS[extra - 1]
+                at += extra
+        elif kind == _COPY:
+            distance = data[at + 1] | data[at + 2] << 8
+            at += 3
+        else:
+            distance = int.from_bytes(data[at + 1 : at + 5], "little")
+            at += 5
+        begin = done - distance
+        done += length
+        if begin < 0 or not distance or done > size:
             raise CorruptData(_CORRUPT)
-        return bytes(out)
-
-    def _read_decoded_size(self) -> int:
-        size = shift = 0
-        while shift < 32:  # noqa: PLR2004 - sizes have 32 bits
-            byte = self._data[self._at]
-            self._at += 1
-            size |= (byte & 0x7F) << shift
-            if byte < 0x80:  # noqa: PLR2004 - the last byte of a varint
-                break
-            shift += 7
-        if size > _READ_MAX:
-            raise CorruptData(_CORRUPT)
-        return size
-
-    def _read_uint(self, size: int) -> int:
-        begin = self._at
-        self._at += size
-        if self._at > len(self._data):
-            raise IndexError
-        return int.from_bytes(self._data[begin : self._at], "little")
-
-    def _read_literal_length(self, length: int) -> int:
-        return (length if length < 60 else self._read_uint(length - 59)) + 1  # noqa: PLR2004 - defined by the format
-
-    def _copy_literal(self, length: int) -> None:
-        begin = self._at
-        self._at += length
-        if self._at > len(self._data):
-            raise IndexError
-        self._out += self._data[begin : self._at]
-
-    def _read_back_reference(self, tag: int) -> int:
-        """Parse a back-reference, store its distance, and return its length."""
-        kind, length = tag & 3, tag >> 2
-        if kind == 1:
-            distance = (tag >> 5) << 8 | self._read_uint(1)
-            if distance == 0:
-                return self._read_repeat_length(length & 7)
-            self._distance = distance
-            return (length & 7) + 4
-        self._distance = self._read_uint(2 if kind == 2 else 4)  # noqa: PLR2004 - defined by the format
-        return length + 1
-
-    def _read_repeat_length(self, code: int) -> int:
-        """Return the length of an S2 repeat, which is a back-reference that reuses the previous distance."""
-        if code < 5:  # noqa: PLR2004 - defined by the format
-            return code + 4
-        return self._read_uint(code - 4) + (8, 260, 65_540)[code - 5]
-
-    def _copy_match(self, length: int) -> None:
-        out, distance = self._out, self._distance
-        if not 0 < distance <= len(out) or length > _READ_MAX:
-            raise CorruptData(_CORRUPT)
-        begin = len(out) - distance
         if length <= distance:
             out += out[begin : begin + length]
         else:  # The back-reference overlaps its own output.
             out += (out[begin:] * (length // distance + 1))[:length]
+    if at > end:
+        raise CorruptData(_CORRUPT)
+    return bytes(out)

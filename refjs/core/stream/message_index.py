@@ -43,6 +43,8 @@ _APART: Final = 4096
 """The minimum distance in bytes between the two copies of a deflated page, which is the size of a disk block."""
 _EVICTED_SHARE: Final = 8
 """When a modified page is evicted, the modified pages in this oldest fraction of the cache are written with it."""
+_GROWTH_MAX: Final = 64
+"""The factor by which the cache of pages may grow during a restore."""
 _SEPARATED_MAX: Final = 8 << 20
 """The maximum number of bytes of second copies that one checkpoint moves, which limits the cost after a migration."""
 UNKNOWN: Final = -1
@@ -153,6 +155,12 @@ class MessageIndex:
         self._body_store = body_store
         self.page_rows = body_store.sizes.page_rows
         self._loaded_max = body_store.sizes.cached_pages
+        self.may_grow_cache = False
+        """Whether each page that must be read back enlarges the cache.
+
+        A restore links each message to the previous one on its subject. With many subjects, nearly every message would
+        otherwise read and rewrite a page.
+        """
         self._pages: dict[int, _Page] = {}
         self._loaded: dict[int, _Page] = {}
         self.count = 0
@@ -473,8 +481,20 @@ class MessageIndex:
         if not page.is_loaded:
             page.rows = decode_page(self._read_needed_page(number, page), _ROW_SIZE)
             page.is_loaded = True
+            if self.may_grow_cache:
+                self._loaded_max = min(self._loaded_max + 1, _GROWTH_MAX * self._body_store.sizes.cached_pages)
             self._cache_page(number, page)
         return page.rows
+
+    def shrink_cache(self) -> bool:
+        """Move a cache that has grown one step towards its usual size, and return whether more steps are needed."""
+        sizes = self._body_store.sizes
+        if self.may_grow_cache or self._loaded_max == sizes.cached_pages:
+            return False
+        self._loaded_max = max(self._loaded_max - sizes.count_pages_per_step(), sizes.cached_pages)
+        while len(self._loaded) > self._loaded_max:
+            self._unload_page(self._loaded.pop(next(iter(self._loaded))))
+        return True
 
     def _cache_page(self, number: int, page: _Page) -> None:
         """Keep ``page`` in memory. If too many pages are loaded, evict the page that was loaded first."""
@@ -486,7 +506,7 @@ class MessageIndex:
     def _unload_page(self, page: _Page) -> None:
         """Write a page if it has changed, and free the memory of its rows."""
         if page.changes >= _FEW_CHANGES:
-            oldest = islice(self._loaded.values(), self._loaded_max // _EVICTED_SHARE)
+            oldest = islice(self._loaded.values(), self._body_store.sizes.cached_pages // _EVICTED_SHARE)
             self._write_pages([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]], twice=True)
         elif page.changes:
             self._write_pages([page], deflate=False, twice=True)

@@ -24,12 +24,19 @@ _CHAIN_SIZE: Final = 20
 
 def make_room(store: MessageStore) -> None:
     """Spill older messages to disk if the in-memory cache holds too many messages or too many bytes."""
-    store.must_spill = False
+    store.must_spill = store.pages is not None and store.pages.shrink_cache()
     sizes = store.sizes
     if store.cached_bytes > sizes.cached_bytes:
         spill_to_disk(store)
     elif len(store.cached) > sizes.cached_messages:  # Most messages stay, so that each spill finishes quickly.
         spill_to_disk(store, sizes.cached_messages - sizes.count_messages_per_step())
+
+
+def allow_large_cache(store: MessageStore, *, is_allowed: bool) -> None:
+    """Let the cache of index pages grow for a restore, or let ``make_room`` shrink it again."""
+    if store.pages is not None:
+        store.must_spill |= store.pages.may_grow_cache and not is_allowed
+        store.pages.may_grow_cache = is_allowed
 
 
 def spill_to_disk(store: MessageStore, keep: int = 0) -> None:

@@ -14,8 +14,8 @@ from refjs.server.listen import StartError
 
 _NAMES_SHOWN: Final = 3
 _HOW_TO_MIGRATE: Final = (
-    "to migrate, run `nats account backup DIR` against nats-server, start refjs with another store directory, and run "
-    "`nats account restore DIR`"
+    "to migrate, run `nats backup account DIR` against nats-server, start refjs with another store directory, and run "
+    "`nats backup restore account DIR`"
 )
 
 

@@ -9,10 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.core.consumer.entries import Acknowledge, Deliver
-from refjs.core.jetstream.backups.backup_content import BackupReader, BackupWriter
+from refjs.core.jetstream.backups.backup_reader import BackupReader
+from refjs.core.jetstream.backups.backup_writer import BackupWriter
 from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.crc32c import crc32c
+from refjs.core.storage.s2 import NO_COMPRESSION
 from refjs.core.stream.entries import DeleteMessage, Publish
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.core.types.plain import encode_config
@@ -62,15 +64,15 @@ def test_restore_reproduces_messages_and_consumer_state(
 ) -> None:
     """Messages, sequences and consumer positions are restored, even when the entries pass through the log codec."""
     old = _replica(messages, deleted, taken, acked)
-    writer = BackupWriter(old, old.stream.state(), 0, consumers=True)
+    writer = BackupWriter(old, old.stream.state(), 0, NO_COMPRESSION, consumers=True)
     data = b"".join(iter(writer.encode_next_chunk, b""))
     reader = BackupReader(CONFIG, DEFAULT)
     for at in range(0, len(data), step):
-        reader.parse_chunk(data[at : at + step])
+        reader.add_chunk(data[at : at + step])
+        assert reader.take_entries(100 * SECOND) == []
     reader.end()
     assert reader.fault == ""
     new = Replica(CONFIG, 0, DEFAULT)
-    assert reader.take_entry_if_full(100 * SECOND) is None
     new.apply(CODEC.decode(CODEC.encode(reader.build_final_restore_entry(new.stream.store, 100 * SECOND))))
     new.check_invariants()
     assert _shown(new) == _shown(old)

@@ -308,3 +308,17 @@ def test_backup_with_invalid_sequences_or_names_is_rejected(record: bytes, fault
         wire.pub(target, s2.MARK + s2.encode_uncompressed_frame(backup), b"answer") + wire.pub(target, b"", b"answer")
     )
     assert f"restore failed: {fault}" in json.loads(received(client)[-1].payload)["error"]["description"]
+
+
+@pytest.mark.req("STR-RST-003")
+def test_restored_consumer_still_waits_for_its_start_sequence() -> None:
+    """The consumer skips the new messages below its start sequence, although the backup has the stream's end."""
+    client = connect(VirtualServer())
+    target = _start_restore(client)
+    config = {"deliver_policy": "by_start_sequence", "opt_start_seq": 3, "ack_policy": "explicit"}
+    consumer = archive.encode_record(b"consumers/C", EPOCH, 0, 0, json.dumps({"config": config}).encode())
+    backup = archive.MAGIC + archive.encode_record(b"state.json", EPOCH, 0, 0, b"{}") + consumer + archive.END
+    client.send(wire.pub(target, s2.MARK + s2.encode_uncompressed_frame(backup), b"answer"))
+    client.send(wire.pub(target, b"", b"answer") + wire.pub(b"a.b", b"") * 4)
+    client.receive()
+    assert ask(client, "CONSUMER.INFO.S.C")["num_pending"] == 2

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.jetstream.backups.backup_content import BackupReader
+from refjs.core.jetstream.backups.backup_reader import BackupReader
 from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.core.storage import archive, s2
 from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED, LAST_START
@@ -131,6 +131,7 @@ def test_backup_with_a_sequence_above_the_maximum_is_rejected() -> None:
     for state, seq in ((near, LAST_COPIED), (far, 1), (near, FAR)):
         reader = BackupReader(StreamConfig(), DEFAULT)
         records = archive.encode_record(b"state.json", 0, 0, 0, state) + archive.encode_record(b"a", 0, seq, 0, b"x")
-        reader.parse_chunk(s2.MARK + s2.encode_uncompressed_frame(archive.MAGIC + records + archive.END))
+        reader.add_chunk(s2.MARK + s2.encode_uncompressed_frame(archive.MAGIC + records + archive.END))
+        reader.take_entries(0)
         faults.append(reader.fault)
     assert faults == ["", COPIED_TOO_FAR, COPIED_TOO_FAR]

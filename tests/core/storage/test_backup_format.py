@@ -9,6 +9,7 @@ from refjs.core.storage.archive import ArchiveReader, encode_record
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.crc32c import crc32c
 from refjs.core.storage.s2 import S2Reader, decompress_block
+from tests.support.backups import decode_s2
 from tests.support.real_backup import BACKUP
 
 
@@ -21,7 +22,7 @@ def test_crc32c_matches_the_published_test_vectors() -> None:
 @pytest.mark.req("STR-SNAP-004", "STR-SNAP-005")
 def test_a_real_backup_is_read_and_written_again() -> None:
     """The records in nats-server's backup are byte for byte the records that refjs writes."""
-    data = S2Reader().feed(BACKUP)
+    data = decode_s2(BACKUP)
     records = ArchiveReader().feed(data)
     assert [(record.seq, record.name) for record in records] == [
         (0, b"state.json"),
@@ -33,10 +34,8 @@ def test_a_real_backup_is_read_and_written_again() -> None:
         (5, b"a.4"),
         (6, b"a.1"),
     ]
-    assert (records[-1].headers, records[-1].data) == (b"NATS/1.0\r\nNats-TTL: 1h\r\n\r\n", b"ttl")
-    again = [
-        encode_record(each.name, each.ts, each.seq, len(each.headers), each.headers + each.data) for each in records
-    ]
+    assert (records[-1].header_size, records[-1].body) == (26, b"NATS/1.0\r\nNats-TTL: 1h\r\n\r\nttl")
+    again = [encode_record(each.name, each.ts, each.seq, each.header_size, each.body) for each in records]
     assert archive.MAGIC + b"".join(again) + archive.END == data
 
 
@@ -73,14 +72,15 @@ def test_s2_literals_and_copies_are_decompressed(block: bytes, expected: bytes) 
 def test_corrupt_s2_stream_is_rejected_with_nats_server_text(data: bytes, fault: str) -> None:
     """Corrupt input is rejected with nats-server's error text."""
     with pytest.raises(CorruptData) as caught:
-        S2Reader().feed(data)
+        decode_s2(data)
     assert str(caught.value) == fault
 
 
 def test_truncated_frame_or_archive_is_rejected() -> None:
     """An incomplete frame or archive is detected at the end of the input."""
     frames, records = S2Reader(), ArchiveReader()
-    records.feed(frames.feed(BACKUP[:-1]))
+    frames.add(BACKUP[:-1])
+    records.feed(frames.read(len(BACKUP)))
     with pytest.raises(CorruptData, match="corrupt input"):
         frames.end()
     with pytest.raises(CorruptData, match="EOF"):
@@ -90,9 +90,7 @@ def test_truncated_frame_or_archive_is_rejected() -> None:
         records.end()
 
 
-def test_backup_from_before_2_15_is_rejected_as_unsupported() -> None:
-    """The archive format of releases before 2.15 is rejected with an error that names it."""
-    with pytest.raises(CorruptData, match=r"before 2\.15 are not supported by refjs"):
-        ArchiveReader().feed(b"meta.inf" + bytes(504))
+def test_endless_number_is_rejected() -> None:
+    """A varint has at most ten bytes."""
     with pytest.raises(CorruptData, match="invalid archive"):
         ArchiveReader().feed(archive.MAGIC + b"\xff" * 10)

@@ -15,6 +15,7 @@ from refjs.core.wire import headers
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.differential.go_words import in_common_words
+from tests.support.backups import download, upload
 from tests.support.real_backup import BACKUP
 from tests.support.requester import Json, Requester
 
@@ -52,30 +53,6 @@ REQUESTS: Final[list[tuple[str, bytes]]] = [
 
 _TIMES: Final = re.compile(r', "(last_active|last_ts|ts|created)": "[^"]*"|, "pause_remaining": \d+')
 """Matches the fields that depend on the time."""
-
-
-def _upload(requester: Requester, name: str, config: Json, backup: bytes) -> dict[str, Json]:
-    """Restore ``backup`` as the stream ``name``, and return the final response."""
-    answer = requester.ask(f"STREAM.RESTORE.{name}", {"config": config, "state": {}})
-    target = answer["deliver_subject"]
-    assert isinstance(target, str)
-    assert target.startswith(f"$JS.SNAPSHOT.RESTORE.{name}.")
-    for at in range(0, len(backup), 500):
-        assert requester.request(target, backup[at : at + 500]) == b""
-    end: dict[str, Json] = json.loads(requester.request(target))
-    return end
-
-
-def _download(requester: Requester, name: str) -> bytes:
-    """Return a backup of the stream ``name``, small enough for one window."""
-    requester.ask(f"STREAM.SNAPSHOT.{name}", {"deliver_subject": "_R.backup", "chunk_size": 1024})
-    backup = b""
-    while True:
-        subject, body = requester.receive()
-        if subject and (not body or body.startswith(b"NATS/1.0 ")):
-            assert body in (b"", b"NATS/1.0 204\r\n\r\n")
-            return backup
-        backup += body
 
 
 @pytest.mark.req("STR-SNAP-001", "STR-RST-001", "ERR-10015", "ERR-10130")
@@ -119,7 +96,7 @@ def test_corrupt_backups_get_the_same_errors() -> None:
     answers: list[list[Json]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
-            ends = [_upload(requester, name, {"subjects": [name]}, data) for name, data in _broken()]
+            ends = [upload(requester, name, {"subjects": [name]}, data) for name, data in _broken()]
             answers.append([end.get("error") for end in ends])
     assert answers[1] == answers[0]
 
@@ -132,14 +109,14 @@ def test_conflicting_restore_config_gets_the_same_errors() -> None:
         with server as process, Requester((process.host, process.port)) as requester:
             requester.ask("STREAM.CREATE.S", CONFIG)
             configs: list[Json] = [{"subjects": ["a.b"]}, {"subjects": ["t"], "num_replicas": 3}]
-            answers.append([_upload(requester, "T", config, BACKUP) for config in configs])
+            answers.append([upload(requester, "T", config, BACKUP) for config in configs])
     assert answers[1] == answers[0]
 
 
 def _observe_restored_metadata(requester: Requester, config: dict[str, Json]) -> list[Json]:
     """Restore a stream, create it again and update it. Return the metadata or the error after each request."""
     name = str(config["name"])
-    responses: list[Json] = [_upload(requester, name, config, BACKUP)]
+    responses: list[Json] = [upload(requester, name, config, BACKUP)]
     for endpoint in ("INFO", "CREATE", "UPDATE"):
         responses.append(requester.ask(f"STREAM.{endpoint}.{name}", {} if endpoint == "INFO" else config))
         responses += requester.ask("STREAM.LIST", {"subject": name})["streams"]
@@ -209,11 +186,11 @@ def test_each_server_restores_the_others_backup(directions: str) -> None:
 def _check_direction(one: ServerProcess, other: ServerProcess) -> None:
     with Requester((one.host, one.port)) as here, Requester((other.host, other.port)) as there:
         _fill(here)
-        backup = _download(here, "S")
+        backup = download(here, "S")
         config = here.ask("STREAM.INFO.S")["config"]
         for storage in ("file", "memory"):
             assert isinstance(config, dict)
-            end = _upload(there, "S", {**config, "storage": storage}, backup)
+            end = upload(there, "S", {**config, "storage": storage}, backup)
             assert "error" not in end
             assert "did_create" not in end
             assert list(end) == ["type", "config", "created", "state", "ts"]

@@ -114,7 +114,10 @@ def test_a_store_of_nats_server_is_refused(tmp_path: Path, names: tuple[str, ...
     """The error names what was found and the commands that migrate it, and nothing is created or removed."""
     _write(tmp_path, names)
     before = sorted((tmp_path / "jetstream").rglob("*"))
-    with pytest.raises(StartError, match=r"nats account backup.*nats account restore") as refusal, _opened(tmp_path):
+    with (
+        pytest.raises(StartError, match=r"nats backup account.*nats backup restore account") as refusal,
+        _opened(tmp_path),
+    ):
         pass
     assert found in str(refusal.value)
     assert sorted((tmp_path / "jetstream").rglob("*")) == before

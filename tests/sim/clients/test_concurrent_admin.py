@@ -42,6 +42,7 @@ from sim.world import s2_blocks
 from sim.world.network import Network
 from sim.world.setup import Setup
 from sim.world.world import World
+from tests.support.backups import decode_s2
 
 MEDDLING = Plan(1, 30_000, (), (Meddle(1_200, "x1", 50, 10_000, 20, wishes=5),), Setup(4, quicker=8))
 
@@ -120,9 +121,7 @@ def test_core_decompresses_the_simulators_s2_blocks(pieces: list[tuple[bytes, in
     """The core reads what the simulator compresses."""
     data = b"".join(text * times for text, times in pieces)
 
-    assert (
-        s2.S2Reader().feed(s2_blocks.compress_blocks(s2.MARK + s2.encode_uncompressed_frame(data), Rng(seed))) == data
-    )
+    assert decode_s2(s2_blocks.compress_blocks(s2.MARK + s2.encode_uncompressed_frame(data), Rng(seed))) == data
 
 
 def test_failed_start_on_a_full_disk_is_retried_without_a_violation() -> None:

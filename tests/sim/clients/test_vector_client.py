@@ -72,7 +72,7 @@ def test_backup_that_omits_a_message_is_flagged() -> None:
     """A restored stream equals the original, and a server that leaves a message out is flagged."""
     actions = AddStream(0, replicas=1), Publish(1_000, "p1", 30, 10, padding=100), Backup(6_000, "x1", consumers=True)
     intact = talked(1, *actions, end_ms=20_000)
-    content = generate_module_mutants("refjs.core.jetstream.backups.backup_content")
+    content = generate_module_mutants("refjs.core.jetstream.backups.backup_writer")
     fault = next(each for each in content if each.after == "message.seq >= self._last")
     with apply_mutants(fault):
         faulty = talked(1, *actions, end_ms=20_000)

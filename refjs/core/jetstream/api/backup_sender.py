@@ -9,9 +9,10 @@ from refjs.core.api_json.backup import SnapshotRequest
 from refjs.core.engine.engine import Engine, Worker
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api.read_retries import RETRY_INTERVAL
-from refjs.core.jetstream.backups.backup_content import BackupWriter
+from refjs.core.jetstream.backups.backup_writer import BackupWriter
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.storage.s2 import NO_COMPRESSION
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import Message
 from refjs.core.types.sizes import format_size
@@ -54,7 +55,11 @@ class BackupSender(Worker):
         self._sent = 0
         self._per_turn = max(engine.turn.limits.size // _PARTS_PER_TURN, 1)
         self._content = BackupWriter(
-            host.replica, host.replica.stream.state(), engine.now, consumers=not request.no_consumers
+            host.replica,
+            host.replica.stream.state(),
+            engine.now,
+            engine.block_codec or NO_COMPRESSION,
+            consumers=not request.no_consumers,
         )
         self._content.piece = min(self._content.piece, self._per_turn)
         self._buffer = bytearray()
@@ -114,7 +119,7 @@ class BackupSender(Worker):
             return
         left = self._per_turn
         while self._slots and left > 0:
-            self._read_backup_into_buffer()
+            left -= self._read_backup_into_buffer()
             if (lost := self._content.check_totals()) is not None:
                 self._end_with_status(f"500 {lost.text}")
                 return
@@ -122,7 +127,9 @@ class BackupSender(Worker):
                 self._send_final_chunk_and_close()
                 return
             if len(self._buffer) < self._chunk:
-                break
+                if self._content.read_error is not None:
+                    break
+                continue
             self._sent += 1
             self._slots -= 1
             left -= self._chunk
@@ -133,19 +140,20 @@ class BackupSender(Worker):
         else:
             self._engine.timers.set(self._timer, self._engine.now + (RETRY_INTERVAL if self._slots else _FLOW_WAIT))
 
-    def _read_backup_into_buffer(self) -> None:
-        """Read backup data until the buffer holds a full chunk or the byte limit for one event loop turn is reached."""
-        left = self._per_turn
-        while not self._read_all and len(self._buffer) < self._chunk and left > 0:
-            piece = self._content.encode_next_chunk()
-            left -= len(piece)
-            while self._content.losses:
-                self._lose(self._content.losses.pop())
-            self._buffer += piece
-            if self._content.read_error is not None:
-                self._engine.hooks.await_message(self._content.read_error)
-                return
+    def _read_backup_into_buffer(self) -> int:
+        """Read one piece of the backup unless the buffer holds a full chunk, and return its size before compression."""
+        if self._read_all or len(self._buffer) >= self._chunk:
+            return 0
+        before = self._content.encoded
+        piece = self._content.encode_next_chunk()
+        while self._content.losses:
+            self._lose(self._content.losses.pop())
+        self._buffer += piece
+        if self._content.read_error is not None:
+            self._engine.hooks.await_message(self._content.read_error)
+        else:
             self._read_all = not piece
+        return self._content.encoded - before
 
     def _send_final_chunk_and_close(self) -> None:
         """Send the final partial chunk, which needs no ack, followed by the end-of-backup message."""

@@ -15,7 +15,7 @@ from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.api.metadata_log import MetadataLog
 from refjs.core.jetstream.backups.restore import OnDone, RestoreTarget
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica.entries import GroupEntry, RestorePart
+from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import StreamConfig
@@ -38,7 +38,7 @@ class LocalRestore(RestoreTarget):
     def store(self) -> MessageStore:
         return self._get_or_create_stream_host().replica.stream.store
 
-    def take(self, part: RestorePart, kept: OnDone) -> None:
+    def take(self, part: GroupEntry, kept: OnDone) -> None:
         self._get_or_create_stream_host().apply_restore_part(part)
         kept()
 

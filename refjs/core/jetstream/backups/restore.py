@@ -18,10 +18,11 @@ from refjs.core.engine.timers import Timer
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
-from refjs.core.jetstream.backups.backup_content import BackupReader
+from refjs.core.jetstream.backups.backup_reader import MESSAGE_OVERHEAD, BackupReader
 from refjs.core.jetstream.consumers.advisories import Advisories
 from refjs.core.jetstream.disk_space import has_disk_space
 from refjs.core.replica.entries import GroupEntry, RestorePart
+from refjs.core.storage.s2 import NO_COMPRESSION
 from refjs.core.stream.entries import TrimPerSubject
 from refjs.core.stream.sequence_limits import LAST_COPIED
 from refjs.core.stream.store import MessageStore
@@ -34,8 +35,6 @@ from refjs.core.types.sizes import format_size
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Subject
 
-_OVERHEAD: Final = 64
-"""The approximate number of bytes that a message takes on disk in addition to its subject and body."""
 _TIMEOUT: Final[Nanos] = 5 * SECOND
 _ID_SIZE: Final = 22
 _KIND: Final = "stream_create_response"
@@ -58,8 +57,8 @@ class RestoreTarget(ABC):
         """Return the message store that holds the messages restored so far."""
 
     @abstractmethod
-    def take(self, part: RestorePart, kept: OnDone) -> None:
-        """Store one part of the backup, and call ``kept`` after the part is safely stored."""
+    def take(self, part: GroupEntry, kept: OnDone) -> None:
+        """Store one entry of the restore, and call ``kept`` after the entry is safely stored."""
 
     @abstractmethod
     def check_can_create(self, fault: str) -> ApiError | None:
@@ -109,7 +108,7 @@ class Restore:
         self._client = client
         self._started = engine.now
         self._received = 0
-        self._backup = BackupReader(config, engine.profile, engine.options.sizes)
+        self._backup = BackupReader(config, engine.profile, engine.options.sizes, engine.block_codec or NO_COMPRESSION)
         self._open = 0
         """The number of backup parts that have been submitted to the new stream but are not yet stored."""
         self._replies: list[Subject] = []
@@ -119,6 +118,7 @@ class Restore:
         self._refused: ApiError | None = None
         self._listening = False
         self._timer = Timer(self._abort_and_discard_stream)
+        self._next_step = Timer(self._store_next_entries)
         self._chunks = Subscription(subject.encode(), sink=self._receive_chunk)
 
     def start_receiving_chunks(self) -> None:
@@ -128,8 +128,12 @@ class Restore:
         self._account.subscribe(self._chunks)
         self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
 
-    def stop_receiving_chunks(self) -> None:
-        """Unsubscribe from the upload subject and cancel the timeout."""
+    def stop(self) -> None:
+        """Stop receiving and parsing the backup."""
+        self._engine.timers.cancel_and_release(self._next_step)
+        self._stop_receiving_chunks()
+
+    def _stop_receiving_chunks(self) -> None:
         if self._listening:
             self._listening = False
             self._engine.timers.cancel_and_release(self._timer)
@@ -144,32 +148,31 @@ class Restore:
         elif body:
             self._received += len(body)
             self._replies.append(reply)
-            self._store_chunk(body)
-            self._ack_chunks_and_continue()
+            if self._refused is None:
+                self._backup.add_chunk(body)
+            self._store_next_entries(self._engine.now)
         else:
-            self.stop_receiving_chunks()
+            self._stop_receiving_chunks()
             self._end = reply
             self._ack_chunks_and_continue()
         return True
 
-    def _store_chunk(self, chunk: bytes) -> None:
-        """Parse and store a chunk, and reject the restore if it exceeds the account's or the server's storage limit."""
-        if self._refused is not None:
-            return
-        self._backup.parse_chunk(chunk)
-        part = self._backup.take_entry_if_full(self._engine.now)
-        while part is not None:
-            size = sum([len(each.subject) + len(each.body) + _OVERHEAD for each in part.messages])
-            if not has_disk_space(self._engine, self._config.storage, size):
-                self._fail_restore(table.STORAGE_RESOURCES_EXCEEDED)
-                return
-            self._engine.logs.disk.accepted += size
+    def _store_next_entries(self, now: Nanos) -> None:
+        """Parse and store one step of the backup. Fail the restore if the account or the server has no room."""
+        self._open += 1  # An entry can be stored at once, but the restore must not continue before this step ends.
+        for entry in self._backup.take_entries(now):
+            if isinstance(entry, RestorePart):
+                size = sum([len(each.subject) + each.size + MESSAGE_OVERHEAD for each in entry.messages])
+                if not has_disk_space(self._engine, self._config.storage, size):
+                    self._fail_restore(table.STORAGE_RESOURCES_EXCEEDED)
+                    break
+                self._engine.logs.disk.accepted += size
             self._open += 1
-            self._restore_target.take(part, self._continue_after_part_stored)
-            part = self._backup.take_entry_if_full(self._engine.now)
-        if not self._quota.has_room(self._config, self._backup.bytes):
+            self._restore_target.take(entry, self._continue_after_part_stored)
+        if self._refused is None and not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
             self._fail_restore(table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED)
+        self._continue_after_part_stored()
 
     def _fail_restore(self, error: ApiError) -> None:
         """Fail the restore, and release the part of the backup that is in memory."""
@@ -182,9 +185,11 @@ class Restore:
 
     def _ack_chunks_and_continue(self) -> None:
         """Acknowledge the chunks after they are stored, and then wait for more chunks or finish the restore."""
-        if self._open:
+        if self._open or self._backup.has_work():
             # The client is waiting for the server to store a chunk, so suspend the upload timeout.
             self._engine.timers.set(self._timer, None)
+            if not self._open:
+                self._engine.timers.set_for_next_turn(self._next_step)
             return
         replies, self._replies = self._replies, []
         for reply in replies:
@@ -196,6 +201,10 @@ class Restore:
 
     def _complete_restore(self, reply: Subject) -> None:
         self._backup.end()
+        if self._backup.has_work():
+            self._engine.timers.set_for_next_turn(self._next_step)
+            return
+        self.stop()
         refused = self._refused or self._restore_target.check_can_create(self._backup.fault)
         if refused is not None:
             self._restore_target.discard_partial_stream(lambda: self._report_end_and_reply(reply, refused))
@@ -222,7 +231,7 @@ class Restore:
 
     def _abort_and_discard_stream(self, _now: Nanos) -> None:
         """Abort the restore, discard the partially restored stream and publish the advisory."""
-        self.stop_receiving_chunks()
+        self.stop()
         self._restore_target.discard_partial_stream(lambda: None)
         self._log_and_publish_restore_end(done=False)
 

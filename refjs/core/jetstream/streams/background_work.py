@@ -25,7 +25,10 @@ class BackgroundWork:
 
     def _spill_to_disk(self, _now: Nanos) -> None:
         """Move older messages out of memory, after replies have been sent and the fsync of new messages has started."""
+        store = self._host.replica.stream.store
         try:
-            paging.make_room(self._host.replica.stream.store)
+            paging.make_room(store)
+            if store.must_spill:
+                self._host.engine.timers.set_for_next_turn(self.spilling)
         except DiskError as error:
             self._host.engine.hooks.lose_disk(error)

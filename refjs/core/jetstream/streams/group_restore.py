@@ -95,7 +95,7 @@ class GroupRestore(RestoreTarget):
 
     def stop(self) -> None:
         """Stop the restore because it has completed, the stream was deleted, or this server is no longer the leader."""
-        self._restore.stop_receiving_chunks()
+        self._restore.stop()
         self._engine.timers.cancel_and_release(self._timer)
         if self._dropped is not None:
             self._dropped()
@@ -105,7 +105,7 @@ class GroupRestore(RestoreTarget):
     def store(self) -> MessageStore:
         return self._group.replica.stream.store
 
-    def take(self, part: RestorePart, kept: OnDone) -> None:
+    def take(self, part: GroupEntry, kept: OnDone) -> None:
         self._group.propose(part, lambda _outcome: kept())
 
     def check_can_create(self, fault: str) -> ApiError | None:
