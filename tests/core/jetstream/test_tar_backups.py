@@ -10,7 +10,7 @@ from random import Random
 from typing import Any, Final
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from refjs.core.engine.options import BrokerOptions
@@ -229,6 +229,9 @@ def _mutate_backup(chance: Random) -> bytes:
 
 @pytest.mark.req("STR-RST-002")
 @given(st.integers(0, 1 << 32))
+@example(391)  # an ack floor above the delivered sequence
+@example(517)  # a message that is pending twice
+@example(637)  # a delivery long before 1970
 def test_mutated_backup_gives_a_working_stream_or_nothing(seed: int) -> None:
     """A restored stream delivers, stores, restarts and is backed up again. A refused one leaves no file."""
     chance, disk = Random(seed), MemoryDisk()

@@ -111,7 +111,7 @@ def test_broken_backup_checksum_or_decompression_is_flagged(
     plan = replace_struct(plan, end_ms=20_000)
 
     assert findings(run(SCENARIOS["fuzz"], 1, plan)) == []
-    monkeypatch.setattr(s2, "_checksum" if not compressed else "decompress_block", lambda _data: bytes(4))
+    monkeypatch.setattr(s2, "_mask_checksum" if not compressed else "decompress_block", lambda _data: bytes(4))
     assert "backup of ORDERS" in findings(run(SCENARIOS["fuzz"], 1, plan))[0]
 
 

@@ -264,14 +264,15 @@ def _encode_restored_consumer(
     consumer.delivered = backup.delivered
     floor = backup.ack_floor
     floor.consumer_seq = min(floor.consumer_seq, consumer.delivered.consumer_seq)
+    floor.stream_seq = min(floor.stream_seq, consumer.delivered.stream_seq)
     for seq, first, since in backup.pending:
-        if (seq in more or seq in store) and floor.stream_seq < seq < consumer.next_seq:
+        if (seq in more or seq in store) and floor.stream_seq < seq < consumer.next_seq and seq not in consumer.pending:
             again = backup.redelivered.get(seq, 0)
-            consumer.pending.add(seq, first, since + consumer.ack_wait(again + 1))
+            consumer.pending.add(seq, first, max(since, 0) + consumer.ack_wait(again + 1))
             if again:
                 consumer.deliveries[seq] = again + 1
     for seq, count in backup.redelivered.items():
-        if (seq in more or seq in store) and seq not in consumer.pending:
+        if (seq in more or seq in store) and seq < consumer.next_seq and seq not in consumer.pending:
             consumer.exhausted[seq] = None
             consumer.deliveries[seq] = count
     consumer.ack_floor = floor
