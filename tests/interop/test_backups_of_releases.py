@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import json
 import os
-from itertools import count, islice
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import batched, count, islice
 from random import Random
 from typing import Any, Final
 
@@ -50,12 +52,17 @@ _CHURNED: Final[dict[str, Facts]] = {
 _PROGRESS: Final = ("config", "delivered", "ack_floor", "num_pending", "num_ack_pending", "num_redelivered")
 
 
-def _play_traces(server: ServerProcess, release: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Play generated traces, and keep their streams."""
-    monkeypatch.setattr(Player, "encode_stream_deletes", lambda _self: b"")
+@contextmanager
+def _play_traces(release: str, config: str) -> Iterator[ServerProcess]:
+    """Yield a server that has played generated traces. If the traces crash the release, try the next ones."""
     drawn = (generate_trace(_SEED, number, _AT_REST, profile(release)).trace for number in count())
-    traces = list(islice((each for each in drawn if each.end < _TRACE_MS_MAX), _TRACES))
-    play(SocketLink(server.url), traces, [f"T{number}" for number in range(_TRACES)])
+    for traces in islice(batched((each for each in drawn if each.end < _TRACE_MS_MAX), _TRACES, strict=True), 8):
+        with RealServer(binary=find_release(release), config=config) as server:
+            play(SocketLink(server.url), traces, [f"T{number}" for number in range(_TRACES)])
+            if "panic:" not in server.log:
+                yield server
+                return
+    pytest.fail(f"nats-server {release} crashed with every batch of traces")
 
 
 def _churn(client: Requester, name: str, chance: Random) -> None:
@@ -90,7 +97,7 @@ def _drop_server_metadata(config: Facts) -> None:
 def _describe(client: Requester, name: str) -> Facts:
     """Return what clients can see of a stream, its messages and its consumers."""
     info: Facts = client.ask(f"STREAM.INFO.{name}", {"deleted_details": True, "subjects_filter": ">"})
-    facts = {key: value for key, value in info["state"].items() if key != "last_ts"}  # See STR-RST-003.
+    facts = {key: value for key, value in info["state"].items() if not key.endswith("_ts")}  # The messages have them.
     facts["first_seq"] = facts["first_seq"] or 1  # A stream that has never had a message reports either.
     message: Facts = {"seq": 0}
     while message := client.ask(f"STREAM.MSG.GET.{name}", {"seq": message["seq"] + 1, "next_by_subj": ">"}).get(
@@ -151,12 +158,12 @@ def test_backups_of_a_release_restore_with_equal_contents(release: str, monkeypa
     """Each fact that survives a restore by the newest nats-server, which is the control, also survives one by refjs."""
     before: Facts = {}
     backups: dict[str, tuple[Facts, bytes]] = {}
+    monkeypatch.setattr(Player, "encode_stream_deletes", lambda _self: b"")
     is_encrypted = BACKUP_RELEASES.index(release) % 2 == _SEED % 2
     with (
-        RealServer(binary=find_release(release), config=_ENCRYPTED if is_encrypted else "") as origin,
+        _play_traces(release, _ENCRYPTED if is_encrypted else "") as origin,
         Requester((origin.host, origin.port)) as client,
     ):
-        _play_traces(origin, release, monkeypatch)
         for name in _CHURNED:
             _churn(client, name, Random(f"{_SEED} {name}"))
         listed: Facts = client.ask("STREAM.LIST")

@@ -25,7 +25,7 @@ def download(requester: Requester, name: str) -> bytes:
     while True:
         subject, body = requester.receive()
         if subject and (not body or body.startswith(b"NATS/1.0 ")):
-            assert body in (b"", b"NATS/1.0 204\r\n\r\n")
+            assert body in (b"", b"NATS/1.0 204\r\n\r\n"), body
             requester.stop_listening()
             return backup
         backup += body
@@ -40,6 +40,7 @@ def upload(requester: Requester, name: str, config: Json, backup: bytes, chunk: 
     assert isinstance(target, str), answer
     assert target.startswith(f"$JS.SNAPSHOT.RESTORE.{name}."), target
     for at in range(0, len(backup), chunk):
-        assert requester.request(target, backup[at : at + chunk]) == b""
+        reply = requester.request(target, backup[at : at + chunk])
+        assert reply == b"", reply
     end: dict[str, Json] = json.loads(requester.request(target))
     return end

@@ -231,6 +231,7 @@ def _mutate_backup(chance: Random) -> bytes:
 @given(st.integers(0, 1 << 32))
 @example(391)  # an ack floor above the delivered sequence
 @example(517)  # a message that is pending twice
+@example(1317)  # a pending message of a consumer that needs no acks
 @example(637)  # a delivery long before 1970
 def test_mutated_backup_gives_a_working_stream_or_nothing(seed: int) -> None:
     """A restored stream delivers, stores, restarts and is backed up again. A refused one leaves no file."""

@@ -29,7 +29,7 @@ from refjs.core.storage.s2 import NO_COMPRESSION, BlockCodec, S2Reader
 from refjs.core.stream.entries import TrimRange
 from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED
 from refjs.core.stream.store import MessageStore
-from refjs.core.types.config import NOT_IN_NAME, StreamConfig
+from refjs.core.types.config import NOT_IN_NAME, AckPolicy, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.profile import Profile
@@ -265,7 +265,7 @@ def _encode_restored_consumer(
     floor = backup.ack_floor
     floor.consumer_seq = min(floor.consumer_seq, consumer.delivered.consumer_seq)
     floor.stream_seq = min(floor.stream_seq, consumer.delivered.stream_seq)
-    for seq, first, since in backup.pending:
+    for seq, first, since in [] if backup.config.ack_policy is AckPolicy.NONE else backup.pending:
         if (seq in more or seq in store) and floor.stream_seq < seq < consumer.next_seq and seq not in consumer.pending:
             again = backup.redelivered.get(seq, 0)
             consumer.pending.add(seq, first, max(since, 0) + consumer.ack_wait(again + 1))
