@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol, final
@@ -152,10 +152,6 @@ class Member:
     def next_deadline(self) -> Nanos | None:
         """Return None, because the event loop runs no timer for a member."""
         return None
-
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` at once. The sandbox has finished each removal, unless a fault keeps it from finishing."""
-        read()
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return a monitoring page, or None if the page does not exist or the server is down."""

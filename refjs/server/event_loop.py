@@ -66,9 +66,6 @@ class Machine(Protocol):
     def next_deadline(self) -> Nanos | None:
         """Return the time at which the next ``DeadlineReached`` event is due."""
 
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` as soon as no stream is removing messages in steps (STR-LIM-015)."""
-
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return a monitoring page."""
 
@@ -168,15 +165,6 @@ class EventLoop:
         """Return the number of bytes in a connection's write buffer."""
         conversation = self._connections.get(conn)
         return 0 if conversation is None else conversation.pending()
-
-    async def wait_for_removals(self) -> None:
-        """Return at a moment when no stream is removing messages in steps."""
-        while True:
-            opened = asyncio.Event()
-            self.broker.run_after_removals(opened.set)
-            if opened.is_set():
-                return
-            await opened.wait()  # Another removal can begin before this task runs again.
 
     def monitoring_page(self, name: str, query: Mapping[str, str]) -> Answer | None:
         """Return a monitoring page.

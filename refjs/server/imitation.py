@@ -6,7 +6,7 @@ a restart or a power failure. A test server gives up those too.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, final
 
 from refjs.core.broker.broker import Broker
@@ -55,10 +55,6 @@ class WeakenedCore:
     def next_deadline(self) -> Nanos | None:
         """Return the time at which the next ``DeadlineReached`` event is due."""
         return self._core.next_deadline()
-
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` as soon as no stream is removing messages in steps."""
-        self._core.run_after_removals(read)
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return a monitoring page."""

@@ -7,7 +7,7 @@ import json
 import re
 import sys
 import traceback
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from html import escape
 from http import HTTPStatus
 from typing import Final, NamedTuple, final
@@ -58,22 +58,10 @@ class Reply(NamedTuple):
 class Monitor:
     """Serves monitoring requests with the pages that ``look`` returns. ``base_path`` is the prefix of every URL."""
 
-    def __init__(
-        self,
-        look: Look,
-        gauges: Gauges,
-        base_path: str = "",
-        wait_for_removals: Callable[[], Awaitable[None]] | None = None,
-    ) -> None:
-        self._wait_for_removals = wait_for_removals
+    def __init__(self, look: Look, gauges: Gauges, base_path: str = "") -> None:
         self._look = look
         self._gauges = gauges
         self._base = "/" + base_path.strip("/") if base_path.strip("/") else ""
-
-    async def wait_until_ready(self, target: str) -> None:
-        """Wait until ``target`` can be served. ``/jsz`` must not count messages that are half removed (STR-LIM-015)."""
-        if self._wait_for_removals is not None and unquote(target.partition("?")[0]).endswith("/jsz"):
-            await self._wait_for_removals()
 
     def handle_monitoring_request(self, target: str) -> Reply:
         """Return the response for ``target``, which is a path with an optional query string."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from email.utils import formatdate
 from http import HTTPStatus
@@ -20,8 +20,6 @@ from refjs.server.monitor import Reply
 
 Answer = Callable[[str], Reply]
 """A function that returns the response for a request's path and query string."""
-Wait = Callable[[str], Awaitable[None]]
-"""A function that waits until the response for a path and query string can be built."""
 
 TIMEOUT_SECONDS: Final = 5.0
 """The timeout for receiving a request and for sending its response."""
@@ -72,10 +70,9 @@ async def serve_connection(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     mount: Mount | None = None,
-    wait: Wait | None = None,
 ) -> None:
     """Serve the requests of one connection until either side closes the connection."""
-    conversation = _HttpConnection(answer, reader, writer, mount, wait)
+    conversation = _HttpConnection(answer, reader, writer, mount)
     try:
         while await conversation.serve_next_request():
             pass
@@ -96,10 +93,8 @@ class _HttpConnection:
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         mount: Mount | None,
-        wait: Wait | None,
     ) -> None:
         self._answer = answer
-        self._wait = wait
         self._mount = mount
         self._reader = reader
         self._writer = writer
@@ -123,8 +118,6 @@ class _HttpConnection:
                 return False
             head, mount = request.head, self._mounted_handler_for_request(request.head)
             if mount is None:
-                if self._wait is not None:
-                    await self._wait(head.target.decode("ascii"))
                 reply = self._build_reply(head)
             else:
                 path, body = head.target.decode("ascii").partition("?")[0], b"".join(request.body or ())

@@ -54,9 +54,7 @@ class MonitorListener:
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._writers.add(writer)
-            await monitor_http.serve_connection(
-                monitor.handle_monitoring_request, reader, writer, mount, monitor.wait_until_ready
-            )
+            await monitor_http.serve_connection(monitor.handle_monitoring_request, reader, writer, mount)
             self._writers.discard(writer)
 
         context = None

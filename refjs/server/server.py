@@ -582,7 +582,7 @@ class Server:
         from refjs.server.monitor_listener import MonitorListener
 
         self._monitor = MonitorListener(self._config)
-        monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path, node.wait_for_removals)
+        monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
         await self._monitor.start_listening(
             monitor, self.log, sockets, None if self._harness is None else self._harness.mount
         )

@@ -22,8 +22,7 @@ class Monitor:
     def ask_server(self, server: str, broker: Broker, now: Nanos, streams: list[Sized]) -> None:
         """Request both pages at the time ``now`` of the server's clock. ``streams`` describes its replicas."""
         error = _read_page(broker, "healthz", now).get("error", "")
-        # A page does not wait for a long removal, so it can count messages that no client can still get.
-        wrong = () if broker.engine.gates.closed else _list_wrong_totals(_read_page(broker, "jsz", now), streams)
+        wrong = _list_wrong_totals(_read_page(broker, "jsz", now), streams)
         if wrong or error != self._errors.get(server):
             self._errors[server] = error
             self._history.add(Monitored(self._history.now, server, error, wrong))

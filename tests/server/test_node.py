@@ -88,9 +88,6 @@ class Scripted:
     def next_deadline(self) -> Nanos | None:
         return self.deadline
 
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        read()
-
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         return None
 

@@ -11,7 +11,6 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.broker.broker import Broker
-from refjs.core.broker.monitoring import jsz
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.engine.events import SecurityChanged
@@ -57,6 +56,7 @@ heal_ms: 2256
 end_ms: 20256
 """
 _COUNT: Final = 40
+_PAGES: Final = ("JSZ", "VARZ", "HEALTHZ", "STATSZ", "RAFTZ", "CONNZ", "ROUTEZ", "SUBSZ", "LEAFZ", "ACCOUNTZ")
 _ROLLUP: Final = headers.build(b"", [(b"Nats-Rollup", b"sub")])
 _INTEREST: Final = {"retention": "interest", "allow_rollup_hdrs": True}
 _IF_ABSENT: Final = headers.build(b"", [(b"Nats-Expected-Last-Subject-Sequence", b"0")])
@@ -76,7 +76,6 @@ class _Scene:
         assert "config" in client.api("STREAM.CREATE.S", self.config)
         self.leader = self.net.elect("/S-")
         self.client: Client = self.net.connect(self.net.followers("/S-")[0], "a")
-        self.system: Client = self.net.connect(self.client.server, "s")
         self.set_consumer("A", "s.a")
         self.set_consumer("B", "s.b")
         for number in range(_COUNT):
@@ -161,8 +160,6 @@ _COUNTS: Final[dict[str, Callable[[_Scene], bytes]]] = {
     "list": lambda scene: scene.ask("STREAM.LIST"),
     "account info": lambda scene: scene.ask("INFO"),
     "repeated create": lambda scene: scene.ask("STREAM.CREATE.S", scene.config),
-    "server page": lambda scene: scene.system.ask("$SYS.REQ.SERVER.PING.JSZ"),
-    "account page": lambda scene: scene.system.ask("$SYS.REQ.ACCOUNT.A.JSZ"),
     "condition": lambda scene: scene.client.ask("s.a", b"", _IF_ABSENT.replace(b": 0", b": 99")),
 }
 """The requests that see how many messages are stored. Each function returns the inbox."""
@@ -229,8 +226,6 @@ def judge(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Judges]:
     call_after(Broker, "step", end_turn)
     call_after(Node, "step", lambda node, *_: end_turn(node.broker))
     call_after(leader_info, "answer_meta_query_for_stream", lambda host, _about: _report_counts(host))
-    call_after(jsz, "_account_json", lambda _source, streams, _options: _report_counts(*streams.hosts.values()))
-    call_after(jsz, "_add_stream_totals", lambda _members, streams: _report_counts(*(each.host for each in streams)))
     yield judges
     assert judges.take_findings() == set()
 
@@ -278,7 +273,7 @@ def test_counts_during_a_removal_wait_for_its_last_step(
     assert scene.count_messages() == left
     assert judge.steps > 3
     for name, inbox in inboxes:
-        answer = (scene.system if name.endswith("page") else scene.client).answer(inbox)
+        answer = scene.client.answer(inbox)
         assert answer is not None, name
         assert b'"missing"' not in answer.payload
 
@@ -464,7 +459,7 @@ def test_random_requests_during_overlapping_removals_are_all_answered(seed: int)
         scene.net.run(rng.choice((0, 0, 1, 2, 20)) * MILLISECOND // 2)
     scene.net.run(SECOND)
 
-    assert all(scene.client.answer(each) or scene.system.answer(each) for each in publishes + others)
+    assert all(scene.client.answer(each) for each in publishes + others)
     acks = [json.loads(each.payload) for each in map(scene.client.answer, publishes) if each is not None]
     stored = [each["seq"] for each in acks if "error" not in each]
     assert stored == sorted(stored)
@@ -520,16 +515,40 @@ def test_publish_to_a_full_account_waits_for_the_purge_of_another_stream(*, was_
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.usefixtures("judge")
-def test_expiry_check_takes_one_entry_while_a_reader_waits_for_all_streams() -> None:
-    """Otherwise, busy streams could keep ``/jsz`` waiting forever."""
-    server, _ = _fill_standalone(max_age=SECOND)
-    gates, seen = server.broker.engine.gates, list[int]()
-    other = ReadGate(gates, "B")
-    other.close("purge", 1)
-    server.broker.run_after_removals(lambda: seen.append(len(gates.closed)))
-    server.advance(SECOND + 250 * MILLISECOND - _COUNT + 2)
-    assert (gates.closed, seen) == ([other], [])
+@pytest.mark.parametrize("begin", [_purge, _lower_limit, _delete_consumer, _expire])
+def test_monitoring_answers_while_a_removal_has_no_quorum(begin: Callable[[int], tuple[_Scene, int]]) -> None:
+    """The leader loses both followers after the first step, and responds to each system request at once."""
+    scene, _ = begin(1)
+    net, leader = scene.net, scene.leader
+    system, gates = net.connect(leader, "s"), net.nodes[leader].broker.engine.gates
+    assert net.run_until(lambda: bool(gates.closed), SECOND)
+    net.strand("/S-", with_leader=True)
 
-    other.open("purge")
-    server.advance(1)
-    assert (seen, gates.waiting) == ([0], 0)
+    for request in [*(f"SERVER.PING.{each}" for each in _PAGES), "ACCOUNT.A.JSZ", "ACCOUNT.A.INFO"]:
+        assert system.request(f"$SYS.REQ.{request}", timeout=MILLISECOND) is not None, request
+    assert gates.closed
+
+
+@pytest.mark.req("STR-LIM-015")
+@pytest.mark.usefixtures("judge")
+@pytest.mark.parametrize("begin", _REMOVALS)
+def test_jsz_is_consistent_after_every_turn_of_a_removal(begin: Callable[[int], tuple[_Scene, int]]) -> None:
+    """Each replica's figures fit together and only fall, and the requests do not change the result."""
+    scene, left = begin(1)
+    counts: dict[str, list[int]] = {name: [] for name in scene.net.nodes}
+
+    def read_pages() -> bool:
+        for name, node in scene.net.nodes.items():
+            page = node.page("jsz", {"acc": "A", "consumers": "true"}, scene.net.now)
+            assert page is not None
+            (stream,) = json.loads(page.text)["account_details"][0]["stream_detail"]
+            state = stream["state"]
+            assert 0 <= state["messages"] <= state["last_seq"] - state["first_seq"] + 1
+            assert all(0 <= each["num_pending"] <= _COUNT for each in stream["consumer_detail"])
+            counts[name].append(state["messages"])
+        return all(each[-1] == left for each in counts.values())
+
+    assert scene.net.run_until(read_pages, SECOND)
+    assert all(each[each.index(max(each)) :] == sorted(each[each.index(max(each)) :])[::-1] for each in counts.values())
+    assert any(len(set(each)) > 3 for each in counts.values())
+    assert scene.count_messages() == left

@@ -584,10 +584,6 @@ class Broker:
 
     # -- inspection ---------------------------------------------------------------------------------------------
 
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` as soon as no stream is removing messages in steps (STR-LIM-015)."""
-        self.engine.gates.run_when_open(read)
-
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return the HTTP monitoring page ``name`` at time ``now``, or None if no such page exists (EVT-MON-001)."""
         from refjs.core.broker.monitoring.page_options import UrlOptions  # noqa: PLC0415 - rarely needed

@@ -7,7 +7,7 @@ New streams are stored as on any standalone server.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.account.crypto import Crypto
@@ -281,10 +281,6 @@ class DetachedMember:
     def max_payload(self) -> int:
         """The largest payload a client may send, in bytes."""
         return self.broker.max_payload
-
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` as soon as no stream is removing messages in steps (STR-LIM-015)."""
-        self.broker.run_after_removals(read)
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return the HTTP response for a monitoring page, or None if the page does not exist."""

@@ -705,10 +705,6 @@ class Node:
         meta = self._logs.groups.get(META)
         return meta is not None and meta.raft.last_index > 0
 
-    def run_after_removals(self, read: Callable[[], None]) -> None:
-        """Call ``read`` as soon as no stream is removing messages in steps (STR-LIM-015)."""
-        self.broker.run_after_removals(read)
-
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return the HTTP response for a monitoring page, or None if the page does not exist (EVT-MON-001)."""
         self._logs.now = max(self._logs.now, now)

@@ -1,7 +1,7 @@
 """Makes a stream's readers wait while its leader removes messages with more than one log entry (STR-LIM-015).
 
 Whatever depends on the stored messages is a reader: a get, a delivery, a report of the stream's size, a schedule, and a
-publish with a condition.
+publish with a condition. A monitoring page is no reader, because a removal cannot finish without a quorum.
 """
 
 from __future__ import annotations
@@ -24,26 +24,12 @@ PAUSE: Final = "pause"
 
 @final
 class ReadGates:
-    """The gates of all streams on one server, for the readers that need more than one stream."""
+    """The gates of all streams on one server, for the publishes that depend on more than one stream."""
 
     def __init__(self, timers: Timers, time: Callable[[], Nanos]) -> None:
         self.timers = timers
         self.time = time
         self.closed: list[ReadGate] = []
-        self.waiting = 0
-        """The number of reads that wait until no gate is closed."""
-
-    def run_when_open(self, read: Callable[[], None]) -> None:
-        """Call ``read`` as soon as no stream has an unfinished removal, which is usually at once."""
-        if self.closed:
-            self.waiting += 1
-            self.closed[0].defer_read(partial(self._retry_read, read))
-        else:
-            read()
-
-    def _retry_read(self, read: Callable[[], None]) -> None:
-        self.waiting -= 1
-        self.run_when_open(read)
 
 
 @final

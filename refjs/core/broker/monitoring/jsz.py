@@ -169,7 +169,7 @@ def _limit_or_max_uint64(limit: int) -> int:
 
 
 def _stream_json(stream: LocalStream, options: JszOptions) -> str:
-    info = stream.host.info()
+    info = stream.host.monitoring_info()
     info.state.consumer_count = stream.non_direct_consumer_count()
     members = Members()
     members.text("name", stream.host.name)

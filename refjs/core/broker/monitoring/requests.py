@@ -177,10 +177,8 @@ class SystemRequests(AccountWatcher):
             return
         if not RequestOptions(record).matches_server(self._source):
             return
-        if kind != "JSZ":
+        if kind != "JSZ" or self._is_meta_leader() or not record.get_bool("leader_only"):
             self._send_page(account, reply, kind, record, page)
-        elif self._is_meta_leader() or not record.get_bool("leader_only"):
-            self._engine.gates.run_when_open(lambda: self._send_page(account, reply, kind, record, page))  # STR-LIM-015
 
     def _send_page(self, account: Account, reply: Subject, kind: str, record: Record, page: Answer) -> None:
         from refjs.core.broker.monitoring.page_options import BadOptionError

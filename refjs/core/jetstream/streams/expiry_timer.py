@@ -90,8 +90,7 @@ class ExpiryTimer:
         if host.pause.is_on:
             host.engine.timers.set_for_next_turn(self.timer)
             return
-        # While a reader waits for all gates, the checks of busy streams must not take turns to keep one closed.
-        if not (host.gate.is_urgent if self._unfinished else host.engine.gates.waiting):
+        if not (self._unfinished and host.gate.is_urgent):
             until = next_expire_timestamp(host, until)
         if not self._unfinished:
             self._checked_at = now

@@ -496,6 +496,10 @@ class StreamHost(ServedStream):
         """Return the stream's configuration and state for an API response (STR-INF-001)."""
         if self.engine.router.witness is not None:
             self.engine.router.witness.on_stream_counted(self.assignment.group)
+        return self.monitoring_info()
+
+    def monitoring_info(self) -> StreamInfo:
+        """Return the stream's present configuration and state, even in the middle of a removal (EVT-MON-005)."""
         info = build_stream_info(self.engine, self.replica, self.assignment, is_leader=self.leading)
         self._sources.add_status_to_info(info)
         return info
