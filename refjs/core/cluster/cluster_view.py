@@ -260,6 +260,11 @@ class GroupedClusterView(ClusterView):
 
     def dismiss(self, server: str, done: Callable[[], None]) -> ApiError | None:
         meta = self._logs.groups[META]
+        # An uncommitted removal has already taken its server out of the members, but it may still be undone.
+        if meta.raft.state.members.last_change > meta.raft.commit:
+            return table.CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT
+        if server not in meta.raft.members.everybody():
+            return table.CLUSTER_SERVER_NOT_MEMBER
         left = tuple(each for each in meta.raft.peers if each != server)
         if not left:
             return table.RAFT_GENERAL.filled("raft: cannot remove the last peer")

@@ -140,7 +140,7 @@ class ClusterView(ABC):
     def dismiss(self, server: str, done: Callable[[], None]) -> ApiError | None:
         """Permanently remove a server from the cluster, and call ``done`` once the removal commits (CLU-MET-007).
 
-        Return an error if the server is the last member or if another membership change is in progress.
+        Return an error if another membership change is in progress, or if the server is no member or the last one.
         """
 
 

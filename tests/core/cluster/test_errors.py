@@ -132,5 +132,6 @@ def test_server_remove_fails_if_unknown_or_another_is_in_progress(net: ClusterNe
     first, second = (name for name in net.names if name != leader)
     net.isolate(leader)
     admin.ask("$JS.API.SERVER.REMOVE", b'{"peer":"%b"}' % first.encode())
-    refused = admin.api("SERVER.REMOVE", {"peer": second}, timeout=SECOND)
-    assert error(refused) == (400, 10202, "cluster member change is in progress")
+    for server in (second, first, "zz"):
+        refused = admin.api("SERVER.REMOVE", {"peer": server}, timeout=SECOND)
+        assert error(refused) == (400, 10202, "cluster member change is in progress")

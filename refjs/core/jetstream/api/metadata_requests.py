@@ -145,8 +145,6 @@ class MetadataRequests:
         member = "" if isinstance(server, ApiError) else self._cluster_view.find(server)
         if isinstance(server, ApiError):
             answer(server)
-        elif not member:
-            answer(table.CLUSTER_SERVER_NOT_MEMBER)
         elif refusal := self._cluster_view.dismiss(member, partial(self._confirm_and_announce_removal, member, answer)):
             answer(refusal)
 
