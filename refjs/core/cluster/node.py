@@ -84,6 +84,7 @@ from refjs.core.engine.jobs import JobQueue, walk_values
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.process_info import ProcessInfo
 from refjs.core.engine.router import RouteTo
+from refjs.core.engine.timers import FAR
 from refjs.core.engine.turn import Turn
 from refjs.core.jetstream.api.metadata_requests import MetadataRequests
 from refjs.core.jetstream.consumers.pull_requests import NEXT
@@ -97,17 +98,19 @@ from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
 from refjs.core.types.rule_set import RuleSet
 from refjs.core.types.steps import Steps
-from refjs.core.types.units import ConnId, Nanos, ServerId
+from refjs.core.types.units import MILLISECOND, ConnId, Nanos, ServerId
 
 _NOT_FOR_LATER: Final = (b"$", b"_")
 """The first characters of the subjects of services and inboxes, whose messages are useless after a delay."""
+_COMMIT_NOTICE_DELAY: Final = 15 * MILLISECOND
+"""How long the followers of a stream may be unaware of a commit. In a busy stream, the next entry comes sooner."""
 
 
 @final
 class Node:
     """A clustered broker, which extends ``Broker``'s interface with messages from and to other servers."""
 
-    def __init__(  # noqa: PLR0913 - one argument per injected dependency
+    def __init__(  # noqa: PLR0913, PLR0915 - one argument per injected dependency
         self,
         options: BrokerOptions,
         cluster: ClusterOptions,
@@ -178,6 +181,9 @@ class Node:
         self._on_members_final: list[GroupMembersFinal] = []
         self._lagging: list[Group] = []
         """The Raft groups that have more committed entries than one call to ``step`` can apply."""
+        self._unannounced: dict[Group, None] = {}
+        """The groups whose followers get the commit index at ``_announce_at``, in one write for each route."""
+        self._announce_at: Nanos = FAR
 
     def _watch_interest(self, others: list[ServerId], seed: int, now: Nanos) -> ClusterInterest:
         interest = ClusterInterest(self.cluster.me, seed, others, self.broker.accounts.by_name, self._outgoing, now)
@@ -250,7 +256,7 @@ class Node:
         """
         if self._logs.touched:
             return self._logs.now
-        of_peers = min(self._interest.heartbeat_at, self._roster.send_at)
+        of_peers = min(self._interest.heartbeat_at, self._roster.send_at, self._announce_at)
         of_timers = min(self.broker.engine.timers.earliest_deadline(), self._logs.timers.earliest_deadline())
         return min(of_peers, of_timers)
 
@@ -466,6 +472,8 @@ class Node:
 
     def _finish_event_processing(self, effects: list[NodeEffect], now: Nanos) -> None:
         """Do all work that the event has caused, including the steps of handovers."""
+        if now >= self._announce_at:
+            self._announce_commits()
         self._run_until_idle(effects)
         if self._logs.is_removed:
             self._stop_jetstream_after_removal()
@@ -541,10 +549,23 @@ class Node:
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():
             group.schedule_processing()  # the applied entries may allow the membership change to continue
+        self._plan_commit_notice(group)
         led_before = group.led_since
         self._logs.refresh_group_timer_and_state(group)
         if group.name == META:
             self._follow_up_metadata(group, has_led=led_before > 0)
+
+    def _plan_commit_notice(self, group: Group) -> None:
+        if group.raft.owes_commit_notice():
+            if not self._unannounced:
+                self._announce_at = self._logs.now + _COMMIT_NOTICE_DELAY
+            self._unannounced[group] = None
+
+    def _announce_commits(self) -> None:
+        groups, self._unannounced, self._announce_at = self._unannounced, {}, FAR
+        for group in groups:
+            if not group.dropped and group.raft.announce_commit():
+                group.schedule_processing()
 
     def _follow_up_metadata(self, meta: Group, *, has_led: bool) -> None:
         """React to the metadata that has just been applied, and to a change of the meta leader."""

@@ -94,6 +94,18 @@ def _needs_commit_index_update(state: State, progress: Progress) -> bool:
     return progress.mode is Mode.REPLICATE and min(state.commit, progress.match) > progress.commit_sent
 
 
+def send_commit_notices(state: State) -> bool:
+    """Send the commit index to each follower that got committed entries without it. Return whether there was one."""
+    has_sent = False
+    for peer, progress in state.progress.items():
+        is_uninformed = progress.mode is Mode.REPLICATE and min(state.commit, progress.next - 1) > progress.commit_sent
+        # After a compacted entry, a heartbeat carries no commit index.
+        if is_uninformed and state.memory_log.term_at(progress.next - 1) != UNKNOWN:
+            _send_heartbeat(state, peer, progress)
+            has_sent = True
+    return has_sent
+
+
 def _replicate_to_follower(state: State, peer: ServerId, progress: Progress) -> bool:
     """Send a follower the next batch of entries, or start a snapshot transfer if the entries were compacted.
 

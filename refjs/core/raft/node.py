@@ -36,6 +36,7 @@ from refjs.core.raft.leader import (
     on_rejected,
     on_snapshot_progress,
     replicate_to_all_followers,
+    send_commit_notices,
     send_heartbeats,
 )
 from refjs.core.raft.messages import (
@@ -263,6 +264,18 @@ class Raft:
         if state.role is Role.LEADER and not self.halted:
             state.now = now
             send_heartbeats(state)
+
+    def owes_commit_notice(self) -> bool:
+        """Return whether this server leads, and has a commit index that no message has carried to some follower."""
+        state = self.state
+        for progress in state.progress.values():
+            if progress.commit_sent < state.commit:
+                return state.role is Role.LEADER
+        return False
+
+    def announce_commit(self) -> bool:
+        """Send the commit index ahead of the next heartbeat, and return whether any follower needed it."""
+        return self.state.role is Role.LEADER and not self.halted and send_commit_notices(self.state)
 
     def campaign_soon(self, turn: int, now: Nanos) -> None:
         """Shorten the election timeout of a server that knows no leader to little more than a heartbeat interval.

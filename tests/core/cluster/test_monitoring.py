@@ -269,3 +269,16 @@ def test_consumers_are_created_concurrently_up_to_the_limit(net: ClusterNet) -> 
     net.run(10 * MILLISECOND)
     answers = [json.loads(answer.payload) for inbox in asked if (answer := client.answer(inbox))]
     assert [each.get("error", {}).get("err_code") for each in answers] == [None] * 20 + [10026] * 5
+
+
+@pytest.mark.req("EVT-MON-016")
+def test_followers_report_a_publish_and_an_ack_within_30_ms(net: ClusterNet) -> None:
+    """A follower's figures do not wait for the next heartbeat."""
+    client = net.connect("n1", "a")
+    for count in range(4, 8):
+        assert client.store("s")["seq"] == count
+        net.run(30 * MILLISECOND)
+        assert [_stream(net, server)["state"]["messages"] for server in net.names] == [count] * 3
+    client.request("$JS.ACK.S.three.1.1.1.0.0")
+    net.run(30 * MILLISECOND)
+    assert [_stream(net, server)["consumer_detail"][0]["ack_floor"]["stream_seq"] for server in net.names] == [1] * 3

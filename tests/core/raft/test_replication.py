@@ -405,6 +405,26 @@ def test_idle_group_of_three_sends_four_messages_a_second() -> None:
     assert count == 4 * 10
 
 
+def test_commits_share_one_notice_that_needs_no_acknowledgement() -> None:
+    """The entries carry all commit indexes but the last. A follower gets that one even if its ack is late."""
+    net = Net()
+    leader = net.elect("a")
+    net.propose("a", b"one")
+    net.settle()
+    net.propose("a", b"two")
+    to_b, to_c = net.wire
+    net.wire = [to_b]
+    net.settle()
+    assert (net.data("b"), leader.owes_commit_notice()) == ([b"one"], True)
+
+    net.wire = [to_c]
+    assert leader.announce_commit()
+    net.take(A)
+    net.settle()
+    assert net.data("b") == net.data("c") == [b"one", b"two"]
+    assert (leader.owes_commit_notice(), leader.announce_commit()) == (False, False)
+
+
 class _PromptNet(Net):
     """A network whose leaders announce commits at once."""
 
