@@ -435,8 +435,8 @@
 - name: stream creation ignores a conflict
   story: A create request succeeds although the existing stream has a different configuration.
   module: refjs.core.jetstream.api.stream_api
-  function: StreamApi._read_create
-  sound: return self._streams.quota.check_window(
+  function: StreamApi._validate_create_request
+  sound: return quota.check_window(
   insert: |
     from refjs.core.types.plain import decode_stream_config as decode_stored
     if known := self._streams.assignments.get(config.name):

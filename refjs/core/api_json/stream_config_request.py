@@ -113,6 +113,8 @@ class StreamConfigRequest:
 
     config: StreamConfig
     pedantic: bool
+    names_storage: bool
+    """Whether the request has the field ``storage``, which changes the order of the checks (STR-CRT-004)."""
 
 
 def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest | ApiError:
@@ -120,7 +122,9 @@ def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest |
     record = decode_request_body(body, STREAM_CONFIG, profile)
     if isinstance(record, ApiError):
         return record
-    return StreamConfigRequest(stream_config_of(record), record.get_bool("pedantic"))
+    return StreamConfigRequest(
+        stream_config_of(record), record.get_bool("pedantic"), record.get_string("storage") != ""
+    )
 
 
 def stream_config_of(record: Record) -> StreamConfig:

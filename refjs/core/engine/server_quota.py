@@ -1,8 +1,8 @@
 """Server-wide JetStream limits, which apply across all accounts and to individual requests (CFG-JS-002).
 
 Each stream's ``max_bytes`` is reserved against the server's storage limit, regardless of the account's own limits.
-Account limits are compared with the server's limits only at startup. If no storage limit is configured, the machine's
-available memory or disk space is the limit.
+A standalone server also compares the account limits with its own, at startup and whenever one of them grows. If no
+storage limit is configured, the machine's available memory or disk space is the limit.
 """
 
 from __future__ import annotations
@@ -79,6 +79,9 @@ class Member(Protocol):
     def reserved_bytes(self, storage: StorageKind) -> int:
         """Return the bytes reserved by the account's streams."""
 
+    def promised_bytes(self, storage: StorageKind) -> int:
+        """Return the bytes that the account's limits allow, or 0 if the account is unlimited."""
+
     def used_bytes(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account stores."""
 
@@ -145,8 +148,15 @@ class ServerQuota:
         wanted = config.max_bytes if config.max_bytes > 0 else 1
         if promised + wanted <= limit:
             return None
-        in_memory = config.storage is StorageKind.MEMORY
-        return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
+        return _no_room_error(config.storage)
+
+    def check_account_growth(self, storage: StorageKind, growth: int) -> ApiError | None:
+        """Return an error if a standalone server cannot promise ``growth`` more bytes to an account (CFG-JS-007)."""
+        limit = self._reservation_limit(storage)
+        if growth <= 0 or limit == NO_LIMIT or not self._is_placing:
+            return None
+        taken = max(self._reserved[storage], sum(member.promised_bytes(storage) for member in self._members))
+        return None if taken + growth <= limit else _no_room_error(storage)
 
     def unreserved_bytes(self, promised: dict[StorageKind, int]) -> dict[StorageKind, int]:
         """Return the number of bytes of each storage type that the reservations ``promised`` leave free.
@@ -228,3 +238,7 @@ class ServerQuota:
 
     def _used_bytes(self, storage: StorageKind) -> int:
         return sum(member.used_bytes(storage) for member in self._members)
+
+
+def _no_room_error(storage: StorageKind) -> ApiError:
+    return table.MEMORY_RESOURCES_EXCEEDED if storage is StorageKind.MEMORY else table.STORAGE_RESOURCES_EXCEEDED

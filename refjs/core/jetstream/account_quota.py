@@ -46,6 +46,9 @@ class AccountQuota:
         self.proposed = Reservations()
         """The new streams that this server has proposed but that are not committed yet."""
         self._stored = StoredBytes(self.assigned.configs, hosted)
+        self.limits = account.config.jetstream or UNLIMITED
+        """The limits in force. They differ from the account's configuration if ``adopt_limits`` has refused it."""
+        self._tiers = dict(account.config.jetstream_tiers)
         self.limits_bytes = False
         """Whether the account has a limit on the bytes that it stores."""
         self.bounds_bytes = False
@@ -63,12 +66,21 @@ class AccountQuota:
         """Return the limits for streams with the given replica count."""
         if self._tiers:
             return self._tiers.get(tier_name(replicas), _NO_TIER)
-        limits = self._account.config.jetstream
-        return UNLIMITED if limits is None else limits
+        return self.limits
+
+    def adopt_limits(self) -> ApiError | None:
+        """Put the account's configured limits in force, unless the server has no room for the increase (CFG-JS-007)."""
+        limits, tiers = self._account.config.jetstream or UNLIMITED, dict(self._account.config.jetstream_tiers)
+        for storage in (StorageKind.MEMORY, StorageKind.FILE):
+            growth = _sum_byte_limits(limits, tiers, storage) - self.promised_bytes(storage)
+            if refused := self._server.check_account_growth(storage, growth):
+                return refused
+        self.limits, self._tiers = limits, tiers
+        self.refresh_limit_check_flag()
+        return None
 
     def refresh_limit_check_flag(self) -> None:
-        """Reload the limits from the account's configuration."""
-        self._tiers = dict(self._account.config.jetstream_tiers)
+        """Recompute whether each message must be checked against the limits before it is stored."""
         was_limited, self.limits_bytes = (
             self.limits_bytes,
             any(
@@ -122,7 +134,9 @@ class AccountQuota:
         """
         return self.precheck_new_stream(config, with_proposed=with_proposed) or self.check_max_bytes(config)
 
-    def precheck_new_stream(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
+    def precheck_new_stream(
+        self, config: StreamConfig, *, with_proposed: bool = False, with_reservation: bool = True
+    ) -> ApiError | None:
         """Make those checks of ``check_new_stream`` that precede the validation of the configuration (CFG-JS-003)."""
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
@@ -130,7 +144,7 @@ class AccountQuota:
         if self._is_filled_by_others(config, [self.assigned, self.proposed] if with_proposed else [self.assigned]):
             return table.MAXIMUM_STREAMS_LIMIT
         refused = self._check_max_consumers(config)
-        if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):
+        if refused is None and with_reservation and not (limits.max_bytes_required and config.max_bytes <= 0):
             return self.check_reservation(config, with_proposed=with_proposed)
         return refused
 
@@ -208,6 +222,10 @@ class AccountQuota:
     def reserved_bytes(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account's streams reserve."""
         return self.assigned.reserved.total_for_storage_type(storage)
+
+    def promised_bytes(self, storage: StorageKind) -> int:
+        """Return the number of bytes that the account's limits allow, or 0 if the account is unlimited."""
+        return _sum_byte_limits(self.limits, self._tiers, storage)
 
     def used_bytes(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account stores on this server in the given storage type."""
@@ -308,6 +326,10 @@ def _count_replicas(stream: StreamConfig, consumer: ConsumerConfig) -> int:
 
 def _byte_limit(limits: JetStreamLimits, storage: StorageKind) -> int:
     return limits.max_memory if storage is StorageKind.MEMORY else limits.max_storage
+
+
+def _sum_byte_limits(limits: JetStreamLimits, tiers: dict[str, JetStreamLimits], storage: StorageKind) -> int:
+    return sum(max(_byte_limit(each, storage), 0) for each in tiers.values() or [limits])
 
 
 def _build_account_limits_info(limits: JetStreamLimits) -> AccountLimitsInfo:

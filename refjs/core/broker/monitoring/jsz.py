@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.core.account.config import NO_LIMIT, JetStreamLimits
+from refjs.core.account.config import NO_LIMIT
 from refjs.core.api_json.answers import consumer_info_fields, stream_state_json
 from refjs.core.api_json.cluster_json import cluster_info_json
 from refjs.core.api_json.config_json import source_info_json, stream_config_json
@@ -137,7 +137,7 @@ def _account_json(source: PageSource, streams: AccountStreams, options: JszOptio
         host = streams.hosts.get(name)
         size = remote.stream_bytes.get(name, 0) if host is None else host.replica.stream.store.bytes
         used[streams.configs[name].storage] += size * max(len(assignment.peers), 1)
-    limits = streams.account.config.jetstream or JetStreamLimits()
+    limits = streams.quota.limits
     members = Members()
     members.text("name", streams.account.tag)
     members.text("id", streams.account.name)

@@ -69,6 +69,8 @@ class JetStream(AccountWatcher):
         self._asleep: dict[str, StreamHost] = {}
         """The local replicas of streams whose account has JetStream disabled, by group name."""
         self._services: dict[str, ApiService] = {}
+        self._oversized: dict[str, AccountStreams] = {}
+        """The accounts that keep their old limits, because the server has no room for the configured ones."""
         self._groups: dict[str, StreamHost] = {}
         self.read_retries = ReadRetries(engine, self._groups, self._serve_after_log_replaced)
         self._waiting: dict[int, Done] = {}
@@ -106,7 +108,7 @@ class JetStream(AccountWatcher):
         enabled = account.config.jetstream is not None and not self.ended
         known = self.streams.get(account.name)
         if known is not None and enabled:
-            known.quota.refresh_limit_check_flag()
+            self._adopt_account_limits(known)
         elif known is not None:
             self._disable_account(account)
             self._register_disabled_account_api(account)
@@ -116,6 +118,21 @@ class JetStream(AccountWatcher):
         elif account.name in self._services and self._services[account.name].has_api_import_changed():
             self._services.pop(account.name).close()
             self._register_disabled_account_api(account)
+
+    def _adopt_account_limits(self, streams: AccountStreams) -> None:
+        """Apply an account's new limits, or keep the old ones until the server has room (CFG-JS-007)."""
+        refused = streams.quota.adopt_limits()
+        if refused is None:
+            self._oversized.pop(streams.account.name, None)
+            self._retry_oversized_limits()
+        else:
+            self._oversized[streams.account.name] = streams
+            text = f"Error configuring jetstream for account [{streams.account.log_label}]"
+            self._engine.log(Level.ERROR, f"{text}: {refused.text} ({refused.code})")
+
+    def _retry_oversized_limits(self) -> None:
+        """Apply the refused limits that fit now, so that the order of the accounts in a reload does not matter."""
+        self._oversized = {name: each for name, each in self._oversized.items() if each.quota.adopt_limits()}
 
     def on_account_removed(self, account: Account) -> None:
         account.observers.remove(self._on_push_interest_change)
@@ -149,6 +166,7 @@ class JetStream(AccountWatcher):
         self._quota.set_limits(bounds)
         for streams in self.streams.values():
             streams.quota.refresh_limit_check_flag()
+        self._retry_oversized_limits()
 
     def disabled_accounts_with_streams(self) -> list[str]:
         """Return the accounts that have stored streams but for which JetStream is not running on this server.
@@ -180,6 +198,8 @@ class JetStream(AccountWatcher):
         streams = self.streams.pop(account.name)
         self.queue.late -= streams.discard_proposals()
         self._quota.remove_account(streams.quota)
+        self._oversized.pop(account.name, None)
+        self._retry_oversized_limits()
         self._services.pop(account.name).close()
         for assignment in streams.assignments.values():
             self._engine.logs.count_assignment(assignment, -1)

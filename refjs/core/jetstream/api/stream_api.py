@@ -7,7 +7,7 @@ from typing import Final, final
 
 from refjs.core.api_json import answers
 from refjs.core.api_json.fields import is_empty_request
-from refjs.core.api_json.stream_config_request import decode_stream_config
+from refjs.core.api_json.stream_config_request import StreamConfigRequest, decode_stream_config
 from refjs.core.api_json.stream_requests import (
     MessageGetRequest,
     StreamInfoRequest,
@@ -61,23 +61,31 @@ class StreamApi:
 
     def create(self, request: ApiRequest) -> None:
         """Create a stream, or reply with the existing stream if it has an identical configuration (STR-CRT)."""
-        config = self._read_create(request)
+        asked = decode_stream_config(request.body, self._engine.profile)
+        if isinstance(asked, ApiError):
+            request.reply_with_error(asked)
+            return
+        config = self._validate_create_request(asked, request.tokens[0])
         if isinstance(config, ApiError):
             request.reply_with_error(config)
             return
         known = self._streams.assignments.get(config.name)
         if known is not None and self._engine.profile.versioned_assets:
             config = rules.with_required_level_of(self._streams.configs[config.name], config)
-        refused = self._check_can_create_stream(config, known)
+        refused = self._check_can_create_stream(config, known, names_storage=asked.names_storage)
         if refused is None:
             self._propose_assignment(request, config, known)
         else:
             request.reply_with_error(refused)
 
-    def _check_can_create_stream(self, config: StreamConfig, known: AssignStream | None) -> ApiError | None:
-        """Return why a stream cannot be created. A cluster checks the account's limits later (STR-CRT-004)."""
+    def _check_can_create_stream(
+        self, config: StreamConfig, known: AssignStream | None, *, names_storage: bool
+    ) -> ApiError | None:
+        """Return why a stream cannot be created. The order of the checks is that of STR-CRT-004."""
         quota, is_standalone = self._streams.quota, self._engine.cluster_view.is_standalone
-        limited = quota.check_new_stream(config, with_proposed=True)
+        reserves_late = is_standalone and not names_storage
+        limited = quota.precheck_new_stream(config, with_proposed=True, with_reservation=not reserves_late)
+        limited = limited or quota.check_max_bytes(config)
         refused = (self._check_enough_peers(config) or limited) if is_standalone else quota.check_stream(config)
         if refused is not None:
             return refused
@@ -85,6 +93,8 @@ class StreamApi:
             return table.STREAM_NAME_EXIST
         if reason := self._streams.offline.get(config.name):
             return table.STREAM_OFFLINE_REASON.filled(reason)
+        if reserves_late and known is None and (refused := quota.check_reservation(config, with_proposed=True)):
+            return refused
         overlap = table.STREAM_SUBJECT_OVERLAP if known is None and self._streams.overlaps(config) else None
         return (
             check_filters(config) or overlap or limited or (self._check_enough_peers(config) if known is None else None)
@@ -143,22 +153,17 @@ class StreamApi:
             on_leader_reply,
         )
 
-    def _read_create(self, request: ApiRequest) -> StreamConfig | ApiError:
-        """Decode and validate the configuration in a STREAM.CREATE request (STR-CRT-001)."""
-        profile = self._engine.profile
-        asked = decode_stream_config(request.body, profile)
-        if isinstance(asked, ApiError):
-            return asked
-        refused = rules.check_name_matches_request(asked.config, request.tokens[0]) or rules.check_allowed_on_create(
-            asked.config
-        )
+    def _validate_create_request(self, asked: StreamConfigRequest, name: str) -> StreamConfig | ApiError:
+        """Validate a STREAM.CREATE request for the stream ``name``, and fill in the defaults (STR-CRT-001)."""
+        profile, quota = self._engine.profile, self._streams.quota
+        refused = rules.check_name_matches_request(asked.config, name) or rules.check_allowed_on_create(asked.config)
         others = self._streams.configs
         config = refused or rules.with_defaults(asked.config, profile, pedantic=asked.pedantic, others=others)
         if isinstance(config, ApiError):
             if refused is None and self._engine.cluster_view.is_standalone:
-                return self._streams.quota.precheck_new_stream(asked.config) or config
+                return quota.precheck_new_stream(asked.config, with_reservation=asked.names_storage) or config
             return config
-        return self._streams.quota.check_window(config, asked.config) or config
+        return quota.check_window(config, asked.config) or config
 
     def _parse_update_request(self, request: ApiRequest) -> StreamConfig | ApiError:
         """Decode and validate the configuration in a STREAM.UPDATE request (STR-UPD-001)."""
