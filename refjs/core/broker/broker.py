@@ -358,6 +358,7 @@ class Broker:
             self.jetstream = self._new_jetstream()
             self.requests.enable_account_purge()
         self.source.jetstream = self.jetstream
+        self.sharing.rebuild_mappings()
         syncs = options.jetstream and options.sync_interval
         self.engine.timers.set(self._sync_timer, self.engine.now + options.sync_interval if syncs else None)
 
@@ -380,7 +381,7 @@ class Broker:
     def _announce_server_info_change(self, announcement: Announcement) -> None:
         if announcement.lame_duck:
             self.events.publish_shutdown_or_lameduck("LAMEDUCK")
-        self.sharing.rebuild_mappings_for_cluster()
+        self.sharing.rebuild_mappings()
         self.clients.send_info_update(announcement)
         self.leafnodes.send_info_update(announcement)
 

@@ -10,7 +10,12 @@ from typing import final
 
 from refjs.core.account.account import Account, StreamLink
 from refjs.core.account.config import AccountConfig, MappingConfig, ServiceExport, ServiceImport, StreamImport
-from refjs.core.account.mapping import default_domain_mappings, domain_to_local_api_mappings, make_mappings
+from refjs.core.account.mapping import (
+    default_domain_mappings,
+    domain_to_local_api_mappings,
+    find_mapping_error,
+    make_mappings,
+)
 from refjs.core.account.route import ServiceRoute
 from refjs.core.account.sharing_rules import (
     creates_import_cycle,
@@ -50,6 +55,8 @@ class _Wiring:
         """The shadow subscriptions, which advertise interest in the subjects of the account's service imports and
         replies.
         """
+        self.mapping_shadows: list[Subscription] = []
+        """The shadow subscriptions for the source subjects of the account's mappings."""
 
 
 @final
@@ -100,13 +107,23 @@ class Sharing(AccountWatcher):
         self._install_mappings(account)
         self._apply_account_config_change(account)
 
-    def rebuild_mappings_for_cluster(self) -> None:
-        """Rebuild the subject mappings after the cluster name changes, because mappings can depend on that name."""
+    def rebuild_mappings(self) -> None:
+        """Rebuild the subject mappings, which also depend on the cluster's name and on whether JetStream is on."""
         for account in self._engine.accounts.by_name.values():
             self._install_mappings(account)
 
     def _install_mappings(self, account: Account) -> None:
         account.mappings = make_mappings(self._collect_subject_mappings(account), self._engine.options.cluster_name)
+        # A leaf node sends a message only if it knows of interest, so each source subject needs a shadow subscription.
+        wiring = self._wiring[account.name]
+        sources = [each.source.encode() for each in account.config.mappings if not find_mapping_error(each)]
+        if self._serves_domain(account):
+            sources.append(b"$JS.%b.API.>" % self._engine.options.domain.encode())
+        old, wiring.mapping_shadows = wiring.mapping_shadows, [Subscription(each) for each in sources]
+        for shadow in wiring.mapping_shadows:
+            account.add_shadow_subscription(shadow)
+        for shadow in old:
+            account.remove_shadow_subscription(shadow)
 
     def on_account_changed(self, account: Account) -> None:
         self._install_mappings(account)
@@ -127,12 +144,18 @@ class Sharing(AccountWatcher):
         """Return an account's configured subject mappings and the mappings for the server's JetStream domains."""
         options = self._engine.options
         configs = list(account.config.mappings)
-        if options.jetstream and options.domain:
+        if self._serves_domain(account):
             configs += domain_to_local_api_mappings(options.domain)
         for name, domain in options.default_js_domains:
             if name == account.name and domain:
                 configs += default_domain_mappings(domain)
         return configs
+
+    def _serves_domain(self, account: Account) -> bool:
+        """Return whether requests for this server's domain end in its cluster, even if the server has no JetStream."""
+        options = self._engine.options
+        has_peers = not self._engine.cluster_view.is_standalone and account.config.jetstream is not None
+        return bool(options.domain) and (options.jetstream or has_peers)
 
     # -- cross-account routes -----------------------------------------------------------------------------------
 

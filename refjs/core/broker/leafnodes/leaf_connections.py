@@ -352,11 +352,7 @@ class LeafConnections:
 
     def _builtin_service_prefixes(self, account: Account) -> tuple[Subject, ...]:
         """Return the subject prefixes of the built-in services offered to leaf nodes (LEAF-DOM-001, LEAF-DOM-002)."""
-        domain = self._engine.options.domain
-        prefix = b"$JS.%b.API." % domain.encode() if domain else b"$JS.API."
-        services = (
-            [prefix] if self._engine.options.jetstream and (domain or self._allows_jetstream_traffic(account)) else []
-        )
+        services = [b"$JS.API."] if self._allows_jetstream_traffic(account) else []
         return (*services, *(_OF_SYSTEM if account is self._engine.accounts.system else _OF_OTHER_ACCOUNTS))
 
     def _allows_jetstream_traffic(self, account: Account) -> bool:

@@ -77,9 +77,6 @@ class LeafLink(AccountLink):
 
     def begin(self) -> None:
         """Send the account's current subscriptions to the remote server, and start watching for changes."""
-        # Also advertise interest in the source subject of each subject mapping.
-        for mapping in self._account.config.mappings:
-            self._update_advertised_interest(Subscription(mapping.source.encode()), 1)
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
             self._update_advertised_interest(subscription, subscription.weight)
         for (subject, queue), weight in self._advertised.items():
