@@ -1,7 +1,8 @@
 """Routing of service replies on ``_R_.<prefix>.<token>`` back to the requesting account (PRO-ACC-003).
 
-A singleton response ends after one message. A streamed or chunked response ends with an empty message. Any pending
-response times out if no message arrives within the export's response threshold.
+A singleton response ends after one message. A streamed or chunked response ends with an empty message, unless a
+consumer has delivered that message. Any pending response times out if no message arrives within the export's response
+threshold.
 """
 
 from __future__ import annotations
@@ -174,7 +175,8 @@ class ServiceReplyRoute(ServiceRoute):
         expected = self._expected.get(message.target)
         if expected is None:
             return False
-        if expected.kind is ResponseType.SINGLETON or not message.body:
+        is_last = not message.body and not message.reply.startswith(_ACKS)
+        if expected.kind is ResponseType.SINGLETON or is_last:
             self._remove_pending_reply(expected)
         else:
             expected.heard = self._engine.now

@@ -87,8 +87,7 @@ class BackupSender(Worker):
         if self._timer.dropped:
             return
         if not self._begun:
-            route = self._account.route(self._target)
-            if any(subscription.subject == self._target for subscription in route.plain):
+            if self._account.route(self._target).has_exact_subscription(self._target, b""):
                 self._begun = True
                 self._send_chunks()
         elif not self._account.has_interest(self._target):

@@ -140,7 +140,7 @@ class Restore:
             self._account.unsubscribe(self._chunks)
 
     def _receive_chunk(self, message: Message) -> bool:
-        reply, body = message.reply, message.body
+        reply, body = message.reply, message.payload()  # An import adds a header.
         if not reply:
             text = f"restore for stream {self._label} requires reply subject for each chunk"
             self._engine.log(Level.WARN, text)
