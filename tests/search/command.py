@@ -1,7 +1,8 @@
 """``make search``: give new random traces to the judges of refjs, and save the traces that fail.
 
 The judges reference, simulator, storage, replay and flips are deterministic, and run by default. The judges oracle,
-accounts and reference-on-nats-server run only with --judge, because they also report the bugs and races of nats-server.
+accounts, routes and reference-on-nats-server run only with --judge, because they also report the bugs and races of
+nats-server.
 
 exit codes:
   0    every selected judge examined traces, and no trace failed
@@ -39,9 +40,9 @@ from tests.search.pairs import Pairs
 
 _DEFAULT: Final = ("reference", "simulator", "storage", "replay", "flips")
 _ON_SERVER: Final = "reference-on-nats-server"
-_IN_PROCESS: Final = (*_DEFAULT, _ON_SERVER)
+_IN_PROCESS: Final = (*_DEFAULT, _ON_SERVER, "routes")
 _IN_REAL_TIME: Final = ("oracle", "accounts")
-_WITH_SERVER: Final = (*_IN_REAL_TIME, _ON_SERVER)
+_WITH_SERVER: Final = (*_IN_REAL_TIME, _ON_SERVER, "routes")
 _CAVEAT: Final = "This judge uses nats-server, so a difference may be a bug or a race in nats-server."
 
 

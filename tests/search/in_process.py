@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import traceback
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -41,7 +42,7 @@ def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
 
     with suppress(KeyboardInterrupt):
         for number in Budget(seconds).limit(count()):
-            trace = random_trace(seed, number, judge.fixed)
+            trace = (judge.draw_trace or partial(random_trace, fixed=judge.fixed))(seed, number)
             verdict = decide(judge, trace, number)
             judged += bool(verdict.failure or verdict.judged.steps)
             pairs.add(features_of(verdict.judged) | verdict.features)

@@ -30,3 +30,5 @@ class Judge(NamedTuple):
     decide: Callable[[Trace, int], Verdict]
     find_excuse: Callable[[Trace, str], str] = lambda _trace, _failure: ""
     """Returns the name of the known bug that has exactly this shrunk trace and this failure, or an empty string."""
+    draw_trace: Callable[[int, int], Trace] | None = None
+    """Returns the trace for a search's seed and a number, if the judge has its own source of traces."""
