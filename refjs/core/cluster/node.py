@@ -156,14 +156,7 @@ class Node:
             MetadataRequests(self.broker.engine, jetstream, jetstream.streams, self._find_online_server_id)
         self._interest = self._watch_interest(others, rng.next64(), now)
         self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing, self._cluster_view.consumer_lists)
-        self._handovers = Handovers(
-            self.broker,
-            self._logs,
-            self._roster,
-            self._outgoing,
-            advertise=self._interest.send_changes_and_heartbeat,
-            is_querying=self._leader_queries.has_pending,
-        )
+        self._handovers = self._create_handovers()
         self._pulls = self._handovers.pulls
         self._peer_receipts = PeerReceipts(self.broker.engine, self._roster)
         self._peer_outputs = PeerOutputs(self.broker.engine.outputs, self._roster)
@@ -184,6 +177,16 @@ class Node:
         self._unannounced: dict[Group, None] = {}
         """The groups whose followers get the commit index at ``_announce_at``, in one write for each route."""
         self._announce_at: Nanos = FAR
+
+    def _create_handovers(self) -> Handovers:
+        return Handovers(
+            self.broker,
+            self._logs,
+            self._roster,
+            self._outgoing,
+            advertise=self._interest.send_changes_and_heartbeat,
+            is_querying=self._leader_queries.has_pending,
+        )
 
     def _watch_interest(self, others: list[ServerId], seed: int, now: Nanos) -> ClusterInterest:
         interest = ClusterInterest(self.cluster.me, seed, others, self.broker.accounts.by_name, self._outgoing, now)
