@@ -18,7 +18,7 @@ RERUNS: Final = {
     "a timer of nats-server can fire on either side of the next request": (
         "differential/consumers/test_consumers.py",
         "differential/streams/test_schedules.py",
-        "differential/test_families.py",
+        "differential/test_stored_traces.py",
         "e2e/test_key_value.py::test_per_key_ttl_is_accepted_and_stored",
     ),
     "a nats-server cluster spreads subscriptions over its routes with a delay that no client can observe": (

@@ -1,6 +1,6 @@
 """``python -m tools.recorded_answers``: record the responses to every trace, and their digests.
 
-The command writes ``refjs/conform/families/recorded.txt`` and ``sim/traces/recorded_responses.zip``. It plays the
+The command writes ``sim/traces/recorded_digests.txt`` and ``sim/traces/recorded_responses.zip``. It plays the
 traces that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
 those of nats-server (docs/test-an-implementation/vectors.md).
 """
@@ -13,17 +13,17 @@ from argparse import ArgumentParser
 from collections.abc import Iterable
 from zipfile import ZIP_LZMA, ZipFile, ZipInfo
 
-from refjs.conform.families.recorded import (
+from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.run import normalized_refjs_replies
+from refjs.conform.traces.trace import Trace, has_restarts
+from sim.traces.adaptation import NamedTrace, list_recorded_traces
+from sim.traces.recorded_digests import (
     FILE,
     load_recorded_digests,
     response_digest,
     strip_cluster_details,
     trace_digest_key,
 )
-from refjs.conform.traces.compare import Observations
-from refjs.conform.traces.run import normalized_refjs_replies
-from refjs.conform.traces.trace import Trace, has_restarts
-from sim.traces.adaptation import NamedTrace, list_recorded_traces
 from sim.traces.recorded_responses import ARCHIVE, archive_file_for_trace, load_trace_responses
 
 

@@ -6,7 +6,8 @@ client operations that is played on both refjs and the server under test.
 - ``language`` parses vector files and matches replies, and ``corpus`` selects from the built-in vectors.
 - ``connections`` reaches the server under test, or a refjs broker in the same process. ``owned`` starts servers.
 - ``running`` runs vectors, and ``check_server`` is its entry point for Python programs.
-- ``traces`` plays traces, which ``generator`` draws and ``families`` lists. ``clusters`` plays them on a cluster.
+- ``traces`` stores and plays traces, which ``generator`` draws and ``environments`` rewrites.
+- ``clusters`` plays requests on degraded clusters.
 - ``hunting`` searches for bugs with all of these, and ``reports`` formats the results.
 - ``catalogue`` parses the specification rules in ``docs/spec``.
 """

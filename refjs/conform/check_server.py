@@ -16,7 +16,7 @@ from refjs.conform.language.limits import MAX_JOBS
 from refjs.conform.language.vector import VectorError
 from refjs.conform.levels import Level
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.running.run import LinkFactory, Report, run, with_deviations_as_failures
+from refjs.conform.running.run import LinkFactory, Outcome, Report, run, with_deviations_as_failures
 from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.running.survey import Survey, run_basic_vectors
 from refjs.core.types.profile import DEFAULT
@@ -95,14 +95,14 @@ def check_server(  # noqa: PLR0913 (many independent options)
     start: str | None = None,
     release: str | None = None,
     more: Iterable[corpus.Entry] = (),
-    on_done: Callable[[], None] = lambda: None,
+    on_done: Callable[[Outcome], None] = lambda _: None,
 ) -> Report:
     """Run the vectors in ``entries`` against the server at ``url``.
 
     If ``name`` is given, the report shows that name instead of the server's URL. ``start`` is a command that starts the
     server. ``release`` is the nats-server release or release line whose behaviour is expected. ``more`` yields
-    additional vectors, which can be generated while the vectors in ``entries`` are running. ``on_done`` is called after
-    each vector finishes, and may be called from any thread.
+    additional vectors, which can be generated while the vectors in ``entries`` are running. ``on_done`` gets the
+    outcome of each vector, and may be called from any thread.
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _parse_release(release)

@@ -10,6 +10,7 @@ import json
 import signal
 import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -59,7 +60,7 @@ from refjs.conform.reports.output import (
 )
 from refjs.conform.reports.results import Results
 from refjs.conform.running.concurrency import map_groups_concurrently
-from refjs.conform.running.run import LOST, Report, RunInterrupt, Verdict, probe_version_and_features
+from refjs.conform.running.run import LOST, Outcome, Report, RunInterrupt, Verdict, probe_version_and_features
 from refjs.conform.running.selection import Selection
 from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.running.survey import Survey
@@ -381,7 +382,7 @@ def _collect_results(args: argparse.Namespace, written: list[corpus.Entry], excu
                     start=args.start,
                     release=profile.release,
                     more=survey.runnable_vectors(entries),
-                    on_done=progress.advance,
+                    on_done=partial(_show_score, progress, Counter()),
                 )
         except RunInterrupt as interrupt:
             verdicts, results.interrupted = interrupt.report, True
@@ -396,6 +397,14 @@ def _collect_results(args: argparse.Namespace, written: list[corpus.Entry], excu
             with catch_and_record_errors(results.errors, "reading the failures"):
                 results.failures += failures.of_vectors(verdicts, by_id)
     return results
+
+
+def _show_score(progress: Progress, counts: Counter[bool], outcome: Outcome) -> None:
+    """Count a finished vector, and show the score so far. A vector that fails by chance still gets a second run."""
+    progress.advance()
+    if outcome.verdict is not Verdict.SKIPPED:
+        counts[outcome.verdict in (Verdict.PASSED, Verdict.DEVIATES)] += 1
+        progress.update(description=f"Running vectors, {100 * counts[True] // counts.total()} % passed so far")
 
 
 def _compare_with_control(args: argparse.Namespace, results: Results, cases: Mapping[str, Case]) -> None:
@@ -494,7 +503,9 @@ def _compare_servers(args: argparse.Namespace, console: Console) -> int:
 
     def run_on(target: tuple[str, str]) -> Report:
         name, url = target
-        return check_server(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
+        return check_server(
+            url, entries, jobs=args.jobs, name=name, release=args.release, on_done=lambda _: progress.advance()
+        )
 
     with Progress("Running vectors", len(entries) * len(targets)) as progress:
         # Test all servers in parallel threads, because vectors spend most of their time waiting.

@@ -13,10 +13,10 @@ from typing import Final
 
 from refjs.conform import corpus
 from refjs.conform.deviation import Deviation
-from refjs.conform.families.needs import required_api_level
 from refjs.conform.language.matching import ABSENT
 from refjs.conform.language.vector import Pub, Reload, Request, Restart, Send, Vector
 from refjs.conform.traces import trace
+from refjs.conform.traces.api_levels import required_api_level
 from refjs.conform.traces.trace import Trace
 
 

@@ -3,7 +3,7 @@
 The expected responses come from a reference server, which is a single in-memory refjs server with no replication, disk
 latency or restarts. The reference server's responses are in turn compared with recorded responses that were verified
 against nats-server. Recorded responses exist for the generated test cases and the stored random traces (see
-``refjs.conform.families.recorded`` and ``sim.traces.recorded_responses``).
+``sim.traces.recorded_digests`` and ``sim.traces.recorded_responses``).
 """
 
 from __future__ import annotations
@@ -17,12 +17,6 @@ import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.connections.link import TargetError
-from refjs.conform.families.recorded import (
-    load_recorded_digests,
-    response_digest,
-    strip_cluster_details,
-    trace_digest_key,
-)
 from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
@@ -61,6 +55,12 @@ from sim.traces.differences import (
     first_expiry_timer_shift_time,
     first_inactivity_timer_shift_time,
     first_timing_sensitive_time,
+)
+from sim.traces.recorded_digests import (
+    load_recorded_digests,
+    response_digest,
+    strip_cluster_details,
+    trace_digest_key,
 )
 from sim.traces.recorded_responses import load_trace_responses
 from sim.traces.rules import is_allowed_difference

@@ -10,9 +10,9 @@ from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from refjs.conform.families.needs import api_level_of_field_or_header
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.values import draw_fields
+from refjs.conform.traces.api_levels import api_level_of_field_or_header
 from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from refjs.core.types.profile import Profile

@@ -14,13 +14,14 @@ from zipfile import ZipFile
 import msgspec
 from msgspec.structs import replace
 
-from refjs.conform.families import cases
 from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate_trace
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import Case, has_message_or_id_expiry
 from refjs.conform.traces.compare import Observations, arrival_time_ms, serialize_without_times
 from refjs.conform.traces.moments import map_timestamps
+from refjs.conform.traces.replication import map_stream_config
 from refjs.conform.traces.run import refjs_replies_or_error
+from refjs.conform.traces.stored import read_named_cases
 from refjs.conform.traces.trace import (
     REST,
     Connect,
@@ -60,7 +61,6 @@ _HEARTBEAT: Final = "100 Idle Heartbeat"
 _CONSUMING: Final = re.compile(rb'CONSUMER\.|"mirror"|"sources"')
 _COPYING: Final = re.compile(rb'"mirror"|"sources"')
 CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
-_RESTORE: Final = "$JS.API.STREAM.RESTORE."
 _CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.*> ]+)")
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 _OVER: Final = re.compile(r"NATS/1\.0 [45]")
@@ -87,7 +87,7 @@ class NamedTrace(NamedTuple):
 @cache
 def generated_cases_by_name() -> Mapping[str, Case]:
     """Return all generated cases, keyed by name."""
-    return {case.name: case for case in cases()}
+    return {case.name: case for case in read_named_cases()}
 
 
 @cache
@@ -176,18 +176,7 @@ def has_subsecond_timeouts(trace: Trace) -> bool:
 
 def override_stream_configs(trace: Trace, config: Mapping[str, Json]) -> Trace:
     """Return a copy of the trace in which ``config`` overrides the configuration of every stream."""
-    return replace(trace, steps=[map_step_stream_config(step, lambda own: {**own, **config}) for step in trace.steps])
-
-
-def map_step_stream_config(step: Step, change: Callable[[dict[str, Json]], Json]) -> Step:
-    """Apply ``change`` to the configuration in a request that creates, updates or restores a stream."""
-    if not isinstance(step, Request) or not isinstance(step.json, dict):
-        return step
-    if step.subject.startswith(CONFIGURING):
-        return replace(step, json=change(step.json))
-    if step.subject.startswith(_RESTORE) and isinstance(config := step.json.get("config"), dict):
-        return replace(step, json={**step.json, "config": change(config)})
-    return step
+    return replace(trace, steps=[map_stream_config(step, lambda own: {**own, **config}) for step in trace.steps])
 
 
 def steps_needing_idle_server(trace: Trace) -> list[int]:

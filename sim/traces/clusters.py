@@ -15,10 +15,11 @@ from msgspec.structs import replace
 
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Observations, json_body_of
+from refjs.conform.traces.replication import map_stream_config
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Request, Restart, Step, Trace, has_restarts
-from sim.traces.adaptation import has_timers, map_step_stream_config
+from sim.traces.adaptation import has_timers
 
 _STREAM_REQUEST: Final = re.compile(
     r"\$JS\.API\.(?:STREAM\.(?:INFO|PURGE|MSG\.GET|MSG\.DELETE)|CONSUMER\.UNPIN)\.([^.]+)"
@@ -74,7 +75,7 @@ def _adapt_step_for_cluster(step: Step, replicas: int, *, in_files: bool) -> Ste
         if isinstance(config, dict):
             unwanted = ("num_replicas", "mem_storage") if in_files else ("num_replicas",)
             return replace(step, json={**step.json, "config": _omit_fields(config, unwanted)})
-    return map_step_stream_config(
+    return map_stream_config(
         step, lambda config: _omit_fields(config, _PLACING) | ({"storage": "file"} if in_files else {})
     )
 

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from refjs.conform.families.recorded import strip_cluster_details
 from refjs.conform.traces.builder import has_message_or_id_expiry
 from refjs.conform.traces.compare import (
     ANY_TIME,
@@ -24,6 +23,7 @@ from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error, with_jit
 from refjs.conform.traces.trace import Request, Restart, Trace, decode
 from refjs.core.types.profile import DEFAULT
 from sim.traces.adaptation import STEP_DOWN, has_subsecond_timeouts, has_timers, override_stream_configs
+from sim.traces.recorded_digests import strip_cluster_details
 
 _SHIFTS: Final = 4
 _SLIGHT: Final = (12, 12)

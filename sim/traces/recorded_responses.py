@@ -1,4 +1,4 @@
-"""The full responses behind the digests in ``refjs.conform.families.recorded``.
+"""The full responses behind the digests in ``sim.traces.recorded_digests``.
 
 A digest shows that a trace got a wrong response, but not which one. If a bug affects the reference server too, only
 this archive can supply the expected response. The archive is read only after a digest has differed.
@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Final
 from zipfile import ZipFile
 
-from refjs.conform.families.recorded import load_recorded_digests, response_digest, trace_digest_key
 from refjs.conform.traces.compare import Observations
 from sim.traces.adaptation import NamedTrace
+from sim.traces.recorded_digests import load_recorded_digests, response_digest, trace_digest_key
 
 ARCHIVE: Final = Path(__file__).with_suffix(".zip")
 

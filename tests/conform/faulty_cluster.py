@@ -9,6 +9,7 @@ from typing import Final
 
 from refjs.cli.main import main
 from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.entries import GroupEntry
 
 
 def forget_delivery_counts(host: StreamHost) -> None:
@@ -35,6 +36,19 @@ def plant(fault: Callable[[StreamHost], None]) -> None:
     setattr(StreamHost, start_serving.__name__, start_serving_with_fault)
 
 
+def plant_in_followers() -> None:
+    """Let a follower forget its delivery counts after each entry."""
+    apply_entries = StreamHost._apply_entries
+
+    def apply_entries_and_forget(host: StreamHost, committed: list[tuple[int, GroupEntry]]) -> None:
+        apply_entries(host, committed)
+        if not host.leading:
+            forget_delivery_counts(host)
+
+    setattr(StreamHost, apply_entries.__name__, apply_entries_and_forget)
+
+
 if __name__ == "__main__":
-    plant(FAULTS[sys.argv.pop(1)])
+    name = sys.argv.pop(1)
+    plant_in_followers() if name == "forget_as_follower" else plant(FAULTS[name])
     sys.exit(main())

@@ -85,7 +85,7 @@ def test_refjs_passes_vectors_converted_from_traces() -> None:
 @pytest.mark.slow
 def test_generated_cases_convert_to_passing_vectors_with_unique_ids() -> None:
     """Generated cases convert to vectors that have unique IDs and that refjs passes."""
-    entries = _entries(generated.choose((), ())[::17])
+    entries = _entries(generated.choose(["*"], ())[::17])
     assert len({entry.vector.id for entry in entries}) == len(entries)
     assert not complaints(run("refjs", link_factory("in-process"), entries, salt="families"))
 
@@ -93,7 +93,7 @@ def test_generated_cases_convert_to_passing_vectors_with_unique_ids() -> None:
 @pytest.mark.peer("2.15.3")
 def test_nats_server_passes_vectors_converted_from_traces(nats_server_binary: Path) -> None:
     """nats-server also passes the vectors whose expected responses came from refjs."""
-    entries = _entries([*_cases(), *generated.choose((), ())[:400:7]])
+    entries = _entries([*_cases(), *generated.choose(["*"], ())[:400:7], *generated.choose((), ())[:200:7]])
     with RealServer(binary=nats_server_binary) as server:
         report = run("nats-server", link_factory(server.url), entries, salt="trace", jobs=8)
     assert not complaints(report)

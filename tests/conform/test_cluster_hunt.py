@@ -16,8 +16,9 @@ import pytest
 from msgspec.structs import replace
 
 from refjs.cli.main import main
-from refjs.conform.generator.clusters import generate_cluster_trace
-from refjs.conform.hunting.cases import Need, Part, RandomCases
+from refjs.conform.environments.environment import Cluster, Environment, rewrite_trace
+from refjs.conform.generator.generate import CONSUMERS, random_trace
+from refjs.conform.hunting.cases import Need, Part
 from refjs.conform.hunting.causes import Causes
 from refjs.conform.hunting.cluster_crashes import find_crash_log
 from refjs.conform.hunting.comparisons import Target
@@ -25,6 +26,7 @@ from refjs.conform.hunting.on_clusters import SHARING
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.shrink import shrink_while_failing
+from refjs.conform.hunting.supply import Supply
 from refjs.conform.hunting.symptoms import features_of_steps, short_step_name
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.reports import failures, scripts
@@ -51,8 +53,8 @@ needs_plain_core = pytest.mark.skipif(not consumer_host.__file__.endswith(".py")
 def draw_traces(part: Part) -> list[Trace]:
     """Return a few traces from each of many batches."""
     if part is Part.FAULTS:
-        return [next(iter(RandomCases(Need.CLUSTER, seed, part=part))).trace for seed in range(30)]
-    return [case.trace for case in islice(RandomCases(Need.CLUSTER, 1), 30)]
+        return [next(iter(Supply(Need.CLUSTER, seed, part=part, corpus=()))).trace for seed in range(30)]
+    return [case.trace for case in islice(Supply(Need.CLUSTER, 1, corpus=()), 120)]
 
 
 def build_trace(*operating: Step) -> Trace:
@@ -84,13 +86,13 @@ def test_random_traces_have_every_action_and_fault() -> None:
         [step for part in (Part.ALL, Part.FAULTS) for each in draw_traces(part) for step in each.steps]
     )
     faults = {f"server {each}" for each in (*TAKES_DOWN, "start", "start empty", "pause", "lead")}
-    actions = {"lead", "consumer lead", "scale", "move", "remove peer"}
+    actions = {"lead", "consumer lead", "scale", "move", "remove peer", "compare"}
     assert faults | actions | {"ack -NAK", "publish Nats-Msg-Id", "CONSUMER.PAUSE", "STREAM.PURGE"} <= used
 
 
 def test_the_traces_of_a_batch_have_the_same_faults() -> None:
     """Otherwise each trace would need elections of its own."""
-    cases = islice(RandomCases(Need.CLUSTER, 1, part=Part.FAULTS), SHARING)
+    cases = islice(Supply(Need.CLUSTER, 1, part=Part.FAULTS, corpus=()), SHARING)
     assert len({list_faults(case.trace) for case in cases}) == 1
 
 
@@ -106,7 +108,11 @@ def test_a_random_trace_creates_no_stream_while_a_server_is_down() -> None:
 @pytest.mark.parametrize("number", range(5))
 def test_a_stored_trace_expects_the_replies_of_its_rehearsal(number: int) -> None:
     """The stored trace asks for replicas, which a standalone server would refuse."""
-    generated = generate_cluster_trace(1, number, [("kill", "n3"), ("start", "n3")])
+    generated = rewrite_trace(
+        random_trace(1, number, CONSUMERS),
+        Environment(cluster=Cluster.STEADY, faults=[("kill", "n3"), ("start", "n3")]),
+        1,
+    )
     stored = trace.decode(trace.encode(generated.trace))
     assert '"num_replicas":3' in trace.encode(stored)
     assert (
@@ -158,14 +164,31 @@ def test_a_correct_cluster_passes_every_kind_of_step() -> None:
 @needs_plain_core
 def test_random_traces_show_that_a_new_leader_forgets_delivery_counts() -> None:
     """Unmodified refjs is the control."""
+    environment = Environment(cluster=Cluster.NEW_LEADERS)
+    traces = [rewrite_trace(random_trace(1, number, CONSUMERS), environment, 1).trace for number in range(12)]
     found: list[TraceDeviation | None] = []
 
     def play() -> Task[None]:
-        found.extend((yield Batch(draw_traces(Part.ALL)[:12])))
+        found.extend((yield Batch(traces)))
 
     with closing(Target("", strict=False, commands=[FORGETFUL, REFJS]).make_scheduler(Need.CLUSTER)) as scheduler:
         scheduler.run(iter([play()]))
     assert any(each and each.mismatch.place.endswith(".num_redelivered") for each in found)
+
+
+@pytest.mark.long
+@needs_plain_core
+def test_replicas_that_differ_are_noticed_without_an_election() -> None:
+    """Every reply is right, because only the followers forget."""
+    found: list[TraceDeviation | None] = []
+
+    def play() -> Task[None]:
+        found.extend((yield Batch([build_trace(Operate(at=0, lane="compare", action="compare", stream="%S"))])))
+
+    commands = [FAULTY.format("forget_as_follower"), REFJS]
+    with closing(Target("", strict=False, commands=commands).make_scheduler(Need.CLUSTER)) as scheduler:
+        scheduler.run(iter([play()]))
+    assert [each and each.mismatch.theirs for each in found] == ["The replicas differ in consumer num_redelivered."]
 
 
 @pytest.mark.slow

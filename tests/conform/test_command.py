@@ -201,10 +201,10 @@ def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> No
     """All skipped vectors are counted in one line, and ``--verbose`` lists each with its reason."""
     words = ["conform", "run", "in-process:2.10.25", "--vector", "STR-DIR-006/[12]"]
     assert main(words) == Exit.INCONCLUSIVE
-    score, _, rest = capsys.readouterr().out.partition("applicable vectors.\n")
+    score, _, rest = capsys.readouterr().out.partition("No level was tested in full.\n")
     line, *verdict = rest.splitlines()
     assert "not tested" in score
-    assert line == "Skipped 2 vectors: 2 for other releases (--verbose lists them)."
+    assert line == "Skipped 2 vectors that did not apply: 2 for other releases (--verbose lists them)."
     assert verdict == ["Examined 0 of 0 vectors.", "No test ran.", "Inconclusive: the run examined too little to pass."]
     assert main([*words, "--verbose"]) == Exit.INCONCLUSIVE
     assert capsys.readouterr().out.count(": applies only to 2.11 and later") == 2

@@ -113,10 +113,9 @@ def test_servers_with_the_same_differences_from_refjs_have_no_finding() -> None:
         (miscount(last_seq=1), miscount(), "last_seq", Side.CONTROL),
         (miscount(bytes=1, last_seq=1), miscount(bytes=1), "last_seq", Side.CONTROL),
         (miscount(bytes=2), miscount(bytes=1), "bytes", Side.NEITHER),
-        (miscount(), miscount(last_seq=1), "last_seq", Side.CANDIDATE),
         (miscount(bytes=1), miscount(bytes=1, last_seq=1), "last_seq", Side.CANDIDATE),
     ],
-    ids=["new bug", "new bug behind an old one", "changed bug", "fix", "fix behind an old bug"],
+    ids=["new bug", "new bug behind an old one", "changed bug", "fix behind an old bug"],
 )
 def test_difference_is_shrunk_and_reported_with_its_counts_and_the_side_of_refjs(
     candidate: Server, control: Server, field: str, side: Side
@@ -125,6 +124,28 @@ def test_difference_is_shrunk_and_reported_with_its_counts_and_the_side_of_refjs
     (finding,), _ = hunt(candidate, control, [publish_and_inspect()])
     assert (finding.mismatch.place, finding.counts) == (f"[0].json.state.{field}", Counts(side, 6, 0, 6))
     assert len(finding.trace.steps) == 3
+
+
+def test_control_plays_no_trace_in_which_the_candidate_agrees_with_refjs() -> None:
+    """Most traces agree, so this nearly doubles the number that a gate plays."""
+
+    def fail(_: Trace) -> Observations:
+        raise AssertionError("the control has played")
+
+    findings, triage = hunt(normalized_refjs_replies, fail, draw_traces(3))
+    assert (findings, triage.examined) == ([], 3)
+
+
+def test_difference_that_is_late_only_at_first_is_decided_when_the_search_is_idle() -> None:
+    """The run would otherwise be inconclusive."""
+    is_busy = [True]
+    servers = TwoServers(miscount(last_seq=1), miscount(), lambda _: is_busy[0])
+    causes, scheduler = Causes(), Scheduler(servers, partial(compare_with_control, strict=True))
+    triage = Triage(scheduler, causes, lambda *_: None)
+    scheduler.run([triage.play_confirm_and_shrink(Case("", "", (), publish_and_inspect()))])
+    is_busy[0] = False
+    scheduler.run(triage.take_undecided_cases())
+    assert (len(list(causes)), +triage.dropped) == (1, {})
 
 
 def test_difference_on_a_machine_that_keeps_only_the_slowest_schedule_is_a_finding() -> None:
@@ -149,10 +170,10 @@ def test_confirmed_difference_is_reported_unshrunk_if_the_later_plays_are_late()
 
 
 def test_race_that_both_servers_have_is_no_finding() -> None:
-    """The two servers differ in half of their plays."""
+    """In a quarter of the plays, only the candidate differs from refjs."""
     chance = Random(1)
     racing = miscount(lambda: chance.random() < 0.5, last_seq=1)
-    findings, triage = hunt(racing, racing, [publish_and_inspect()] * 120)
+    findings, triage = hunt(racing, racing, [publish_and_inspect()] * 240)
     assert (findings, triage.dropped[Dropped.CHANCE] > 40) == ([], True)
 
 
@@ -188,9 +209,9 @@ def test_rounds_end_when_the_counts_prove_a_difference_or_cannot(
 @pytest.mark.parametrize(
     ("searches", "doubt"),
     [
-        ([Searched("with timers", 20, 15), Searched("with timers", 20, 15, undecided=3)], ""),
+        ([Searched("with timers", 20, 15), Searched("with timers", 20, 15)], ""),
         ([Searched("with timers", 20, 19)], "Only 19 traces with timers were examined. A pass needs 20."),
-        ([Searched("with timers", 20, 100, undecided=11)], "11 of 100 traces with timers stayed undecided."),
+        ([Searched("with timers", 20, 100, undecided=1)], "1 of 100 traces with timers stayed undecided."),
         ([], "No test ran."),
     ],
 )

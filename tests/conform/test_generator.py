@@ -30,7 +30,7 @@ from refjs.core.types.json_syntax import Json
 from refjs.core.types.profile import DEFAULT
 
 _NOT_FROM_CLIENTS: Final = re.compile(
-    r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|ConsumerState|ConsumerBackup|SnapshotConsumer|Lost|^$"
+    r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|Consumer(State|Backup|Info)|SnapshotConsumer|Lost|^$"
 )
 """The tables of system account requests, of responses and of the contents of backups."""
 _ONLY_SENT: Final = {

@@ -8,21 +8,21 @@ from itertools import chain, count, islice
 import pytest
 
 from refjs.conform import corpus
-from refjs.conform.families.needs import is_trace_applicable, required_api_level
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
-from refjs.conform.hunting.cases import STANDALONE, Need, RandomCases, restart_or_timing_requirement
+from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
+from refjs.conform.hunting.supply import Supply
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
 from refjs.conform.language.endpoint import api_endpoint_of_subject
+from refjs.conform.traces.api_levels import is_trace_applicable, required_api_level
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import DEFAULT, Profile, profile
-from tests.support.generated_cases import select_generated_cases
 from tests.support.stream_scenario import Scenario
 
 
@@ -125,8 +125,8 @@ def test_each_cause_is_reported_once_with_a_short_trace() -> None:
 def test_random_traces_use_only_the_features_of_the_release() -> None:
     """nats-server 2.10 has no priority groups, so no trace may demand their errors from it."""
     old = profile("2.10.25")
-    assert any(required_api_level(case.trace) for case in islice(RandomCases(Need.TIME, 1), 30))
-    assert not any(required_api_level(case.trace) for case in islice(RandomCases(Need.TIME, 1, old), 30))
+    assert any(required_api_level(case.trace) for case in islice(Supply(Need.TIME, 1, corpus=()), 30))
+    assert not any(required_api_level(case.trace) for case in islice(Supply(Need.TIME, 1, old, corpus=()), 30))
 
 
 @pytest.mark.parametrize(("limit", "applies"), [(-1, True), (-2, False)])
@@ -164,15 +164,16 @@ def test_abandoned_comparison_is_closed() -> None:
 
 
 def _first(need: Need) -> Iterator[Case]:
-    return chain(islice(select_generated_cases(need, DEFAULT, 1), 50), islice(RandomCases(need, 1), 20))
+    return chain(islice(Supply(need, 1), 30), islice(Supply(need, 1, corpus=()), 20))
 
 
 @pytest.mark.parametrize("need", STANDALONE)
 @pytest.mark.long
-def test_generated_cases_match_the_requested_capability(need: Need) -> None:
+def test_supplied_traces_match_the_requested_capability(need: Need) -> None:
     """Each search gets only cases that it can run, and the same seed gives the same cases."""
     tried = list(_first(need))
-    assert {restart_or_timing_requirement(script.trace) for script in tried[:50]} == {need}
+    assert {restart_or_timing_requirement(script.trace) for script in tried} == {need}
+    assert [bool(script.name) for script in tried] == [True] * 30 + [False] * 20
     assert tried == list(_first(need))
 
 

@@ -18,13 +18,13 @@ from tools.tidy import ROOT
 
 _PROGRAM: Final = """
 import itertools, signal, sys
-from refjs.conform import families
+from refjs.conform.traces.stored import read_named_cases
 from refjs.conform.reports.generated import convert_cases_in_background
 from refjs.core.types.profile import DEFAULT
 
 for number in (signal.SIGINT, signal.SIGTERM):
     signal.signal(number, signal.default_int_handler)
-cases = list(itertools.islice(families.cases(DEFAULT), 200)) * 1000
+cases = list(itertools.islice(read_named_cases(DEFAULT), 200)) * 1000
 try:
     with convert_cases_in_background(cases) as (entries, _):
         print("started", flush=True)

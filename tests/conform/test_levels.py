@@ -18,8 +18,9 @@ from refjs.conform.connections.inprocess import in_process
 from refjs.conform.corpus import Profile
 from refjs.conform.deviation import Deviation
 from refjs.conform.generator.draft import Option
-from refjs.conform.hunting.cases import Need, RandomCases
+from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.hunting.supply import Supply
 from refjs.conform.levels import (
     BASICS,
     Level,
@@ -138,7 +139,7 @@ def test_findings_are_sorted_by_level_with_basic_failures_first() -> None:
 @pytest.mark.parametrize("level", sorted(JETSTREAM - {Level.STREAMS, Level.OBJECT_STORE} | {Level.HEADERS}))
 def test_random_traces_drop_only_steps_for_unsupported_levels(level: Level) -> None:
     """A random trace keeps most of its steps, and none of them needs the missing level."""
-    drawn = [islice(RandomCases(need, 1), 150) for need in (Need.NOTHING, Need.TIME)]
+    drawn = [islice(Supply(need, 1, corpus=()), 150) for need in (Need.NOTHING, Need.TIME)]
     cases = [
         case for some in drawn for case in islice((c for c in some if level in levels_needed_by_trace(c.trace)), 2)
     ]

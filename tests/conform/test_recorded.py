@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.conform.families import cases
-from refjs.conform.families.recorded import load_recorded_digests, trace_digest_key
+from refjs.conform.traces.stored import read_named_cases
 from sim.traces.adaptation import list_recorded_traces
+from sim.traces.recorded_digests import load_recorded_digests, trace_digest_key
 from sim.traces.recorded_responses import load_trace_responses
 from tools.recorded_answers import answers_to
 
@@ -29,7 +29,7 @@ def test_refjs_responses_match_the_recordings(every: int) -> None:
     """No response to a generated case changes unnoticed."""
     changed = [
         case.name
-        for case in [*cases()][::every]
+        for case in [*read_named_cases()][::every]
         if answers_to(case.trace) != load_recorded_digests()[trace_digest_key(case.trace)]
     ]
 

@@ -26,7 +26,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped, Untried
+from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped
 from refjs.conform.language import vector
 from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.report import truncate_rule_text
@@ -208,7 +208,7 @@ def test_failure_to_start_is_not_reported_as_a_crash() -> None:
 
 
 def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the running traces are lost. The scheduler of this test never asks for the generated cases."""
+    """Only the running traces are lost."""
     turns: list[None] = []
 
     def run(*_: object) -> None:
@@ -217,10 +217,9 @@ def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.Mo
             raise KeyError("9")
 
     monkeypatch.setattr(Scheduler, "run", run)
-    monkeypatch.setattr("refjs.conform.hunting.search.build_generated_cases", lambda *_: ())
     sent: list[Message] = []
     Searcher(Search(Need.RESTARTS, "nats://127.0.0.1:1", "", DEFAULT.release, 1, 60.0), sent.append).run()
-    assert ([type(each) for each in sent], len(turns)) == ([InternalError, Untried, Done], 2)
+    assert ([type(each) for each in sent], len(turns)) == ([InternalError, Done], 2)
     assert str(sent[0]) == "refjs had an internal error while searching with restarts (KeyError: '9')."
 
 

@@ -10,7 +10,8 @@ from typing import Final
 import pytest
 
 from refjs.conform import OwnedServer
-from refjs.conform.families.hunted import accounts, stores
+from refjs.conform.environments.choices import STORES
+from refjs.conform.environments.environment import Environment, rewrite_trace
 from refjs.conform.hunting import comparisons
 from refjs.conform.hunting.cases import Need, Part
 from refjs.conform.hunting.check import check
@@ -22,11 +23,12 @@ from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.language.matching import Json
 from refjs.conform.owned import setups
 from refjs.conform.traces import trace as traces
-from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import Mismatch, json_body_of
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
-from refjs.conform.traces.trace import Trace, TraceError, restarts_of, setups_of
+from refjs.conform.traces.stored import read_corpus
+from refjs.conform.traces.trace import Restart, Trace, TraceError, restarts_of, setups_of
 from refjs.core.types.profile import DEFAULT
 
 SERVE: Final = f"{sys.executable} -m refjs serve"
@@ -190,21 +192,18 @@ def test_trace_that_needs_its_restart_is_shrunk_in_few_rounds() -> None:
 
 
 @pytest.mark.long
-def test_cases_needing_a_config_file_are_skipped_without_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_set_ups_needing_a_config_file_are_skipped_without_one() -> None:
     """The search reports each kind of set-up as not tried, and finds nothing."""
-    cases = [next(accounts.cases())]
-    cases += [next(case for case in stores.cases() if kind in case.name) for kind in ("/aes/", "/upgrade/")]
-    monkeypatch.setattr("refjs.conform.hunting.search.build_generated_cases", lambda *_: iter([cases]))
     sent: list[Message] = []
     command = f"{SERVE} -a 127.0.0.1 -js -p {{port}} -sd {{store}}"
     Searcher(Search(Need.RESTARTS, "", command, DEFAULT.release, 1, 60.0, part=Part.SETUPS), sent.append).run()
     assert [each for each in sent if isinstance(each, Untried | Caught | Fatal)] == [
-        Untried("The hunt did not try 1 generated case with accounts. The start command has no {config}."),
-        Untried("The hunt did not try 1 generated case with encryption. The start command has no {config}."),
+        Untried("The hunt played no trace with encryption. The start command has no {config}."),
+        Untried("The hunt played no trace with a sync interval. The start command has no {config}."),
         Untried(
-            "The hunt did not try 1 generated case with a store of an earlier program."
-            " The start command has no {earlier:PROGRAM}."
+            "The hunt played no trace with a store of an earlier program. The start command has no {earlier:PROGRAM}."
         ),
+        Untried("The hunt played no trace with accounts. The start command has no {config}."),
     ]
 
 
@@ -227,8 +226,14 @@ def test_data_loss_on_upgrade_is_detected(tmp_path: Path) -> None:
     """The earlier program stores elsewhere, so the upgrade loses everything. The cases with accounts pass."""
     earlier = tmp_path / "earlier.sh"
     earlier.write_text(f'sed "s|/store|/elsewhere|" "$5" > "$5.old"\nexec {SERVE} -c "$5.old"\n')
-    upgrade = next(case for case in stores.cases() if "/upgrade/consumers/" in case.name)
-    cases = [upgrade, *(case for case in accounts.cases() if case.name.endswith(("same names/0", "tiers/0")))]
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a", "x")
+    first, second = next(pair for pair in STORES if pair[0].earlier)
+    environment = Environment("file", setup=first, restarts=[Restart(at=0, setup=second)])
+    upgrade = Case("upgrade", "", (), rewrite_trace(builder.trace(), environment, 1).trace)
+    kinds = ("accounts/same names/", "accounts/tiers/")
+    cases = [upgrade, *(next(case for case in read_corpus() if case.name.startswith(kind)) for kind in kinds)]
     with OwnedServer(f"{SERVE} -c {{config}} {{earlier:sh {earlier}}}") as server:
         found = check(
             Target(server.url, factors=RESTARTING).with_owned_server(server), {case.name: case.trace for case in cases}

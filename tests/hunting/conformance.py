@@ -14,7 +14,6 @@ import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from itertools import chain, islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -22,19 +21,20 @@ from typing import Final
 
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.cases import STANDALONE, Need, RandomCases, restart_or_timing_requirement
+from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement
 from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.hunting.supply import Supply
 from refjs.conform.language.matching import Json
+from refjs.conform.reports import generated
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.running.run import Verdict
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
+from refjs.conform.traces.stored import read_corpus
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import DEFAULT
 from refjs.support.bad_input import BadInputError
 from tests.hunting.broken_rules import FILE
-from tests.support.generated_cases import select_generated_cases
 from tools.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from tools.mutants.runner import TIMEOUT, Result, Target
 
@@ -52,7 +52,12 @@ class Conformance(Target):
         add = parser.add_argument
         add("--first", type=int, default=0, metavar="N", help="skip the first N mutants")
         add("--every", type=int, default=1, metavar="N", help="run only every Nth mutant")
-        add("--case", action="append", metavar="GLOB", help="run only these generated cases; may be repeated")
+        add(
+            "--case",
+            action="append",
+            metavar="GLOB",
+            help="run these named cases instead of the corpus; may be repeated",
+        )
         add("--random", type=int, default=0, metavar="N", help="also run N random traces of each kind")
         add("--vectors", action="store_true", help="run the hand-written vectors first")
         add("--most", type=int, default=1, metavar="N", help="report up to N traces for each mutant (default 1)")
@@ -80,13 +85,11 @@ class Conformance(Target):
 
 
 def _traces(args: Namespace) -> Iterator[tuple[str, Trace]]:
-    """Yield the matching cases, named with their position in a hunt, and then the random traces."""
+    """Yield the matching cases or else the corpus, each named with its position, and then the random traces."""
+    for position, script in enumerate(generated.choose(args.case, ()) if args.case else read_corpus(), 1):
+        yield f"{script.name} ({position})", script.trace
     for need in STANDALONE:
-        for position, script in enumerate(select_generated_cases(need, DEFAULT, args.seed), 1):
-            if any(fnmatchcase(script.name, glob) for glob in args.case or ["*"]):
-                yield f"{script.name} ({need.name.lower()} {position})", script.trace
-    for need in STANDALONE:
-        for number, script in enumerate(islice(RandomCases(need, args.seed), args.random)):
+        for number, script in enumerate(islice(Supply(need, args.seed, corpus=()), args.random)):
             yield f"random {need.name.lower()} {number}", script.trace
 
 

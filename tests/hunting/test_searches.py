@@ -8,8 +8,6 @@ from itertools import islice
 
 import pytest
 
-from refjs.conform.families import cases
-from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import InTime, Target, is_reply_too_late
@@ -18,6 +16,7 @@ from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.player import Heard, Recording
+from refjs.conform.traces.stored import read_named_cases
 from refjs.conform.traces.trace import Request, Restart, Step, Trace
 from refjs.core.types.units import SECOND
 from refjs.core.wire.client import MsgReceived
@@ -30,7 +29,7 @@ def _causes(command: str) -> list[Cause]:
     """Return the causes that the purge cases find on the server that ``command`` starts."""
     chosen = [
         each
-        for each in cases()
+        for each in read_named_cases()
         if 'purge={"keep":1}' in each.name and restart_or_timing_requirement(each.trace) is Need.NOTHING
     ]
     found = Causes()
@@ -75,7 +74,7 @@ def test_reply_delayed_past_a_timer_is_inconclusive() -> None:
 def test_trace_delayed_by_a_busy_machine_is_replayed() -> None:
     """A run with late steps is inconclusive. It is repeated, so the only case that shows a bug is not lost."""
     number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))
-    case = next(each for each in expiry.cases() if each.name.startswith("expiry/duplicates/update/"))
+    case = next(each for each in read_named_cases() if each.name.startswith("expiry/duplicates/update/"))
     with OwnedServer(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}") as server:
         comparison = Target(server.url).comparison(Need.TIME)
         name, busy = comparison.begin(case.trace, 0), time.monotonic() + 1.5
@@ -92,7 +91,7 @@ def test_trace_delayed_by_a_busy_machine_is_replayed() -> None:
 
 def test_timed_traces_start_with_limited_concurrency() -> None:
     """More traces start only after some have run on time."""
-    case = next(iter(expiry.cases()))
+    case = next(each for each in read_named_cases() if each.name.startswith("expiry/"))
     with OwnedServer(f"{sys.executable} -m refjs {_SERVE}") as server:
         comparison, begun = Target(server.url).comparison(Need.TIME), 0
         for _ in range(10):

@@ -13,9 +13,10 @@ from typing import Final
 
 import pytest
 
-from refjs.conform import corpus, families
+from refjs.conform import corpus
 from refjs.conform.reports.as_vector import convert_to_vector
 from refjs.conform.traces.builder import has_pause
+from refjs.conform.traces.stored import read_named_cases
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.conform.test_in_process import expectations, spoiled
 from tests.support.toolchains import node
@@ -47,7 +48,7 @@ def test_both_servers_pass_every_vector(server: type[ServerProcess]) -> None:
 @pytest.mark.parametrize("server", [RefjsServer, RealServer])
 def test_both_servers_pass_generated_vectors(server: type[ServerProcess], tmp_path: Path) -> None:
     """Both servers give the reference's responses in a sample of generated stream cases that need no clock."""
-    for number, case in enumerate(islice(families.cases(), 0, None, _EACH)):
+    for number, case in enumerate(islice(read_named_cases(), 0, None, _EACH)):
         if case.rules[0].startswith("STR-") and not has_pause(case.trace):
             (tmp_path / f"{number}.json").write_text(json.dumps(convert_to_vector(case)))
     with server() as target:

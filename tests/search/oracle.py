@@ -9,7 +9,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from refjs.conform.hunting.cases import Need, Part, RandomCases
+from refjs.conform.hunting.cases import Need, Part
+from refjs.conform.hunting.supply import Supply
 from refjs.conform.traces.trace import decode, encode
 from tests.search.in_process import Outcome
 from tests.search.pairs import Pairs, features_of
@@ -43,7 +44,7 @@ def search(binary: Path, seed: int, seconds: float, folder: Path) -> Outcome:
         failures.append(f"{path if finding['trace'] else finding['id']}: {finding['sentence']}")
     pairs, searches = Pairs(), report["random_traces"]
     for each in searches:  # The same seed gives the same traces again.
-        cases = RandomCases(Need[each["need"]], seed, part=Part[each["part"]])
+        cases = Supply(Need[each["need"]], seed, part=Part[each["part"]])
         for case, _ in zip(cases, range(each["count"]), strict=False):
             pairs.add(features_of(case.trace))
     return Outcome("oracle", sum(each["count"] for each in searches), pairs, failures)

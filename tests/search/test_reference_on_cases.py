@@ -10,8 +10,8 @@ from typing import Final
 
 import pytest
 
-from refjs.conform.families import cases
 from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.stored import read_named_cases
 from tests.search.judge import Verdict
 from tests.search.reference import JUDGE, Comparison
 
@@ -24,7 +24,7 @@ _STEPS_MAX: Final = 400
 @pytest.mark.parametrize("shard", range(_SHARDS))
 def test_reference_agrees_with_the_core_on_generated_cases(shard: int) -> None:
     """The judge must also reach the end of nearly every case, or the test would prove little."""
-    chosen = [case for case in islice(cases(), shard, None, _SHARDS) if len(case.trace.steps) <= _STEPS_MAX]
+    chosen = [case for case in islice(read_named_cases(), shard, None, _SHARDS) if len(case.trace.steps) <= _STEPS_MAX]
     failures, unfinished = dict[str, str](), 0
     for case in chosen:
         comparison = Comparison(case.trace)

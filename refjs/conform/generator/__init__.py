@@ -7,5 +7,4 @@ Each trace enables a random subset of the options, operations, fields and header
 - The ``draft`` module holds an unfinished trace, and the ``rehearsal`` module plays it on refjs.
 - The ``values`` module draws request fields from the tables with which the server decodes them.
 - The modules ``streams``, ``publishes``, ``consumers``, ``clients`` and ``servers`` implement the operations.
-- The ``clusters`` module puts operator actions and server faults between the same operations.
 """

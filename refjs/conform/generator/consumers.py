@@ -100,8 +100,6 @@ def _add_prerequisite_fields(draft: Draft, config: Object) -> Object:
     config = {name: draw_value(draft, name, CONSUMER_CONFIG.fields[name]) for name in needed} | config
     if isinstance(backoff := config.get("backoff"), list) and "max_deliver" in config and draft.happens(0.6):
         config["max_deliver"] = len(backoff) + draft.pick(-1, -1, 0, 1)
-    if draft.is_clustered and not config.get("ack_wait") and config.get("ack_policy") != "none":
-        config["ack_wait"] = HOUR  # The elections of a trace can outlast the default.
     if not draft.is_timed:
         if "durable_name" not in config and not config.get("inactive_threshold"):
             config["inactive_threshold"] = HOUR
@@ -261,15 +259,9 @@ def _list_deliveries(draft: Draft, name: str) -> tuple[list[int], list[int]]:
     return seqs, [nth for seq, nth in latest.items() if host is not None and host.consumer.awaits(seq)]
 
 
-def redeliver(draft: Draft) -> None:
-    """Have a pending message delivered again, which shows its delivery count. Cause a delivery if there is none."""
-    name = _choose_consumer(draft)
-    if not _list_deliveries(draft, name)[1]:
-        pull(draft, name)
-    if pending := _list_deliveries(draft, name)[1]:
-        draft.ack(f"{draft.stream_name}.{name}", draft.pick(min(pending), max(pending)), "-NAK")
-        if "deliver_subject" not in draft.configs.get((draft.account, f"{draft.stream_name}.{name}"), {}):
-            pull(draft, name)
+def list_pending_deliveries(draft: Draft, name: str) -> list[int]:
+    """Return the indexes of a consumer's deliveries that await an ack."""
+    return _list_deliveries(draft, name)[1]
 
 
 def acknowledge(draft: Draft) -> None:

@@ -10,9 +10,9 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.generator.rehearsal import Rehearsal
 from refjs.conform.language.matching import Json
+from refjs.conform.traces.api_levels import is_trace_applicable
 from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace
@@ -109,8 +109,6 @@ class Draft(TraceBuilder):
         super().__init__(_RESTART_PACE if restarts else _TIMED_PACE if self.is_timed else _PACE, _SETTLE)
         self.rehearsal = Rehearsal(profile, has_disk=restarts)
         self.is_clustered = False
-        self.down = ""
-        """The server of the cluster that is down, if any."""
         self.client = ""
         """The client that performs the next steps."""
         self.stream_name = "%S"

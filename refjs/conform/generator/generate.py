@@ -80,8 +80,6 @@ OPERATIONS: Final = (
     Operation(clients.write_operations, Option.CORE, 2, 0.6, reads=True),
     Operation(servers.pass_time, Option.TIME, 7, 1),
 )
-_PLACING: Final = (streams.create_stream, streams.delete_stream, streams.back_up_and_restore)
-"""The operations that lead to a new stream, for whose replicas every server of a cluster must be running."""
 _WITHOUT_JETSTREAM: Final = (Option.CORE, Option.CLIENTS)
 
 ANY_SERVER: Final[Mapping[str, bool]] = {Option.RESTARTS: False, Option.ACCOUNTS: False}
@@ -203,8 +201,6 @@ def add_random_operation(draft: Draft, operations: list[Operation]) -> None:
         perform = streams.create_stream
     elif operation.option is Option.CONSUMERS and not consumers.has_consumers(draft) and draft.happens(0.95):
         perform = consumers.create_consumer
-    if draft.down and perform in _PLACING:
-        perform = publishes.publish
     perform(draft)
     if perform is streams.create_stream or not operation.reads:
         streams.wait_for_source_catch_up(draft)

@@ -154,14 +154,6 @@ def publish(draft: Draft) -> None:
     _publish_with_random_headers(draft, draft.lane("ask" if draft.happens(0.95) else ""), {})
 
 
-def publish_with_id(draft: Draft, *, repeats: bool = False) -> None:
-    """Publish a message with a new ID, or with one that this operation has used before."""
-    used = draft.notes_of_kind(f"message IDs {draft.stream_name}")
-    is_repeated = bool(used) and (repeats or draft.happens(0.3))
-    used.append(draft.pick(*used) if is_repeated else f"id{len(used)}")
-    draft.publish(values.draw_literal_subject(draft), "x", headers={"Nats-Msg-Id": str(used[-1])})
-
-
 def repeat_publish(draft: Draft) -> None:
     """Send an earlier single publish again. Its ID, its conditions and the limits now meet another state."""
     earlier = [

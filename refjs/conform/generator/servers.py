@@ -74,10 +74,10 @@ def _set_random_client_limit(draft: Draft, account: Account) -> Account:
     return draft.pick(*choices)
 
 
-def restart(draft: Draft, *, kill: bool) -> None:
+def restart(draft: Draft, *, kill: bool, setup: Setup | None = None) -> None:
     """Stop or kill the server while it is idle, and start it again."""
     draft.wait(_QUIET_MS)
-    draft.restart(kill=kill)
+    draft.restart(kill=kill, setup=setup)
     draft.wait(_QUIET_MS)
 
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from refjs.conform.families.needs import api_level_of_field_or_header
 from refjs.conform.generator.draft import Draft, Option, notes_as_strings
 from refjs.conform.language.matching import Json
+from refjs.conform.traces.api_levels import api_level_of_field_or_header
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK

@@ -41,7 +41,7 @@ def check[Key](
             deviations[key] = deviation
         report(key, deviation)
 
-    _run_tasks_by_restart_or_timing_need(target, ((trace, task(key)) for key, trace in traces.items()), budget)
+    run_tasks_by_need(target, ((trace, task(key)) for key, trace in traces.items()), budget)
     return deviations
 
 
@@ -52,15 +52,12 @@ def shrink_deviations(target: Target, deviations: Sequence[TraceDeviation]) -> l
     def task(index: int) -> Task[None]:
         results[index] = (yield from shrink_deviation_trace(deviations[index])) or deviations[index]
 
-    _run_tasks_by_restart_or_timing_need(
-        target, ((deviation.trace, task(index)) for index, deviation in enumerate(deviations))
-    )
+    run_tasks_by_need(target, ((deviation.trace, task(index)) for index, deviation in enumerate(deviations)))
     return results
 
 
-def _run_tasks_by_restart_or_timing_need(
-    target: Target, tasks: Iterable[tuple[Trace, Task[None]]], budget: Budget | None = None
-) -> None:
+def run_tasks_by_need(target: Target, tasks: Iterable[tuple[Trace, Task[None]]], budget: Budget | None = None) -> None:
+    """Run each task with the kind of play that its trace needs."""
     groups: dict[Need, list[Task[None]]] = {}
     for trace, task in tasks:
         groups.setdefault(restart_or_timing_requirement(trace), []).append(task)

@@ -79,7 +79,7 @@ def add_parser(subparsers: SubParsers) -> None:
     vocabulary.add_budget_option(search, f"at most {MAX_HOURS}h (default: 10m)", default=600.0, most_hours=MAX_HOURS)
     seed = make_count_parser(MAX_SEED, least=-MAX_SEED)
     vocabulary.add_seed_option(search, "the seed for random traces", default=1, parse=seed)
-    search.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
+    search.add_argument("--random-only", action="store_true", help="play only traces, and no vectors")
     add = parser.add_argument_group("the change, for a candidate that is built with go build -cover").add_argument
     diff = "the output of git diff; list its lines that never ran, and be inconclusive if most did not"
     add("--diff", type=Path, metavar="FILE", help=diff)

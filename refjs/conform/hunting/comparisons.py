@@ -66,8 +66,8 @@ _ACK_WAIT: Final = 28 * SECOND
 """How long an idle ephemeral consumer, an open batch and a delivery are certain to outlast their default timers."""
 _DUPLICATE_WINDOW: Final = 118 * SECOND
 """The same for a message ID. This is the only default timer that a trace for a cluster starts."""
-_SLOW: Final = SECOND
-"""A trace that has no timed steps finishes within this time unless the server is busy or a reply is missing."""
+_SLOW: Final = 2 * SECOND
+"""A trace that has no timed steps finishes within this time, apart from its pauses, unless the server is busy."""
 _FEWEST: Final = 8
 _AT_A_TURN: Final = 3
 """The maximum number of traces to start in one iteration of the scheduler.
@@ -159,7 +159,7 @@ class Target(NamedTuple):
             return _WithUntimed(self, Interrupted(self))
         if need is Need.TIME:
             return _WithUntimed(self, InTime(self, self.at_first, max(_FEWEST, self.at_first // 2)))
-        return InSteps(self, InSteps.at_once, _FEWEST)
+        return InSteps(self, InSteps.at_first, _FEWEST)
 
 
 def make_restarter(*servers: OwnedServer) -> Restarter:
@@ -321,11 +321,12 @@ def _min_timer_delay(step: Request) -> Nanos:
 class InSteps(_Concurrent):
     """Plays traces that do not depend on time. Each step is sent after the replies to the previous step arrive."""
 
+    at_first = 48
     at_once = 160
     _latest: tuple[Trace, Observations] | None = None
 
     def _timing_shows_overload(self, recording: Recording) -> bool:
-        return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
+        return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW + recording.paused
 
     def _is_timing_telling(self, tried: _Try, deviation: TraceDeviation | None) -> bool:
         return tried.speed == FAST and deviation is None  # The other plays pause, or wait for a reply that never comes.

@@ -1,7 +1,7 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt starts search processes, which play random traces and generated cases: one without timers, one with timers and
-three with restarts. Up to three more play traces on clusters. Meanwhile, the hunt's own process runs the vectors.
+A hunt starts search processes, which play the corpus and then new traces: one without timers, one with timers and three
+with restarts. Up to three more play traces on clusters. Meanwhile, the hunt's own process runs the vectors.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _CLUSTER_SECONDS: Final = 120.0
 """The least time in which a hunt of all levels operates clusters. One trace takes about a minute."""
 _DEGRADED_SECONDS: Final = 540.0
 """The least time for the search on degraded clusters, in which a difference takes eight rounds of up to a minute."""
-_CLUSTER_SHARE: Final = 0.05
+_CLUSTER_SHARE: Final = 0.07
 """The share for each of the two searches on clusters, if others run too. Their servers use several times as much."""
 _CLUSTER_PAIRS_MAX: Final = 4
 """If no other search runs, every two cores get such a pair of searches, up to this number."""
@@ -93,7 +93,7 @@ class Hunt:
     strict: bool = False
     """Whether to search for differences that no official client acts on."""
     random_only: bool = False
-    """Whether to play only random traces, apart from the few vectors that detect the server's levels."""
+    """Whether to leave out the vectors, apart from the few that detect the server's levels."""
     results: Results = field(default_factory=Results)
     deviations: list[Deviation] = field(default_factory=list)
     """The findings so far."""
@@ -297,7 +297,7 @@ class Hunt:
         task = Search(
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict
         )
-        return task._replace(random_only=self.random_only, cores=cores, control=self.control)
+        return task._replace(cores=cores, control=self.control)
 
     def _start_cluster_searches(self, end: float) -> None:
         """Start the searches on clusters, or say why they do not run."""
@@ -392,19 +392,15 @@ class Hunt:
         undecided = done.unconfirmed + done.abandoned + done.dropped.get(Dropped.BUSY, 0)
         searched = Searched(done.need.description, done.need.traces_for_a_pass, done.examined, done.random, done.played)
         self.results.searches.append(searched._replace(undecided=undecided))
-        self.results.random_traces.append({"need": done.need.name, "part": done.part.name, "count": done.random})
+        self.results.random_traces.append({"need": done.need.name, "part": done.part.name, "count": done.examined})
         explains = dict(zip(map(id, caught), done.explains, strict=False))
         self._of_traces = [
             replace(each, explains=explains.get(id(each.trace), each.explains)) for each in self._of_traces
         ]
         self._regroup_and_report_findings()
         kind = done.need.description + done.part.value
-        if not done.played and not done.cases_left:
+        if not done.played:
             self.results.untried.append(f"The hunt ended before it had finished any trace {kind}.")
-        if done.cases_left:
-            self.results.untried.append(
-                f"The hunt did not reach {format_count(done.cases_left, 'generated case')} {kind}."
-            )
         if done.unconfirmed:
             differences = format_count(done.unconfirmed, "difference")
             self.results.untried.append(f"The hunt had no time to confirm {differences} in traces {kind}.")

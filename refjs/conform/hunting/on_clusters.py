@@ -32,9 +32,9 @@ from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 SHARING: Final = 14
 """The number of traces that pass the same faults together."""
-_WITHOUT_FAULTS: Final = 12
+_WITHOUT_FAULTS: Final = 20
 """The number of traces that send steps at once on the cluster without faults."""
-_OPERATED_MAX: Final = 30
+_OPERATED_MAX: Final = 40
 """The limit that also counts the traces that wait for the servers of a stream to change."""
 _NEW_BATCHES: Final = 2
 _URGENT_BATCHES: Final = 4
@@ -55,7 +55,8 @@ _CREATES: Final = re.compile(
 
 Compare = Callable[[Trace, Observations, Recording], TraceDeviation | None]
 """A function that compares the expected replies to a trace with a recording."""
-_Work = Callable[[Operator], None]
+_Work = Callable[[Operator], str | None]
+"""A function that operates a cluster. It returns a sentence if the cluster works, but its state is wrong."""
 
 
 class ClusterCrashError(TargetError):
@@ -80,13 +81,13 @@ class _Play(NamedTuple):
 class _Part(Performer):
     """Plays a trace in lockstep, and hands the steps that operate the cluster to ``submit``."""
 
-    def __init__(self, play: _Play, submit: Callable[[_Work], Future[None]]) -> None:
+    def __init__(self, play: _Play, submit: Callable[[_Work], Future[str | None]]) -> None:
         self.play = play
         self._pace = Pace(play.trace, play.prefix, play.expected, _PATIENCE[max(play.speed, FAST)])
         self.player = self._pace.player
         self._submit = submit
         self.step: Operate | Disrupt | None = None
-        self._work: Future[None] | None = None
+        self._work: Future[str | None] | None = None
         self.is_unsettled = False
         self._consumers: dict[str, list[str]] = {}
         """The streams that the trace tries to create, each with the consumers."""
@@ -100,7 +101,7 @@ class _Part(Performer):
         """Whether the trace waits for the fault of a ``Disrupt`` step."""
         return self.step is not None and self._work is None
 
-    def pass_barrier(self, fault: Future[None]) -> None:
+    def pass_barrier(self, fault: Future[str | None]) -> None:
         """Continue as soon as ``fault`` has happened and the trace's streams have recovered."""
 
         def settle(operator: Operator) -> None:
@@ -115,7 +116,8 @@ class _Part(Performer):
             if self._work is None or not self._work.done():
                 return b""
             try:
-                self._work.result()
+                if problem := self._work.result():
+                    self.player.record_outcome(self.step.lane, problem)
             except UnsettledError as error:
                 self.player.record_outcome(self.step.lane, str(error))
                 self.player.finished = self.is_unsettled = True
@@ -128,7 +130,11 @@ class _Part(Performer):
             self.step = step
         if isinstance(step, Operate):
             stream = step.stream.replace(MARK, self.play.prefix)
-            self._work = self._submit(lambda operator: operator.operate(step, stream, self._consumers.get(stream, ())))
+            if step.action == "compare":
+                self._work = self._submit(lambda operator: operator.compare_replicas(stream))
+            else:
+                consumers = self._consumers.get(stream, ())
+                self._work = self._submit(lambda operator: operator.operate(step, stream, consumers))
         return data
 
 
@@ -141,7 +147,7 @@ class _Rig:
         self._is_over = threading.Event()
         self._pool = ThreadPoolExecutor(len(commands) * (2 * _OPERATED_MAX + 1))
         self._stage: Stage | None = None
-        self._server_work: list[Future[None]] = []
+        self._server_work: list[Future[str | None]] = []
         self._is_suspect = False
         """Whether a step has failed, so that the clusters may not serve another batch."""
         self._failed_in_a_row = 0
@@ -153,10 +159,10 @@ class _Rig:
         self.is_urgent = False
         """Whether the traces of the batch confirm or shrink a difference."""
 
-    def _submit(self, group: ServerGroup, work: _Work) -> Future[None]:
-        def run() -> None:
+    def _submit(self, group: ServerGroup, work: _Work) -> Future[str | None]:
+        def run() -> str | None:
             with closing(Operator(group, self._is_over)) as operator:
-                work(operator)
+                return work(operator)
 
         return self._pool.submit(run)
 
@@ -171,13 +177,13 @@ class _Rig:
     def is_operating(self, play: _Play) -> bool:
         """Return whether a play waits for the servers of a stream to change, which takes time but little CPU."""
         step = self._parts[play.prefix].step if play.prefix in self._parts else None
-        return isinstance(step, Operate) and step.action != "lead"
+        return isinstance(step, Operate) and step.action not in ("lead", "compare")
 
     def can_take(self, play: _Play) -> bool:
         """Return whether a play may join the batch. One sequence of faults must begin with the other."""
         shared = min(len(play.faults), len(self._faults))
         is_open = not self._passed and time.monotonic() < self._joinable_until
-        has_room = len(self.plays) < SHARING * len(self._groups)
+        has_room = len(self.plays) < SHARING * (len(self._groups) if self.is_urgent else 1)
         return is_open and has_room and play.faults[:shared] == self._faults[:shared]
 
     def take(self, play: _Play) -> None:
@@ -271,7 +277,7 @@ class OnClusters(Comparison):
         self._queue: list[_Play] = []
 
     def has_room(self, speed: int = FAST) -> bool:
-        return speed != FAST or sum(each.speed == FAST for each in self._queue) < SHARING * len(self._commands)
+        return speed != FAST or sum(each.speed == FAST for each in self._queue) < SHARING
 
     def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
         known = [each.expected for each in self._queue[-1:] if each.trace is trace]
@@ -300,7 +306,8 @@ class OnClusters(Comparison):
             if self._calm.is_broken and self._calm.plays:
                 return None
             alike = [each for each in self._calm.plays.values() if (each.speed != FAST) == is_urgent]
-            active, sides = sum(not self._calm.is_operating(each) for each in alike), len(self._commands)
+            active = sum(not self._calm.is_operating(each) for each in alike)
+            sides = len(self._commands) if is_urgent else 1
             return self._calm if active < _WITHOUT_FAULTS * sides and len(alike) < _OPERATED_MAX * sides else None
         # New traces join no urgent batch, because its next round would have to wait for the slowest of them.
         busy = [rig for rig in self._disrupted if rig.plays and rig.is_urgent == is_urgent]

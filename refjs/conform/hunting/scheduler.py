@@ -2,14 +2,17 @@
 
 A task is a generator that yields a ``Batch`` of traces, receives the differences that those traces revealed, and
 decides which traces to play next. The ``Scheduler`` plays the traces of all tasks concurrently, because a trace spends
-most of its time waiting. With a control, each trace is played on both servers, and a task receives their difference.
+most of its time waiting.
+
+With a control, a task receives the difference between the two servers. The control plays a new trace only after the
+candidate has differed from refjs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import count
+from itertools import chain, count, starmap
 from typing import Final, NamedTuple, Protocol, final
 
 from refjs.conform.hunting.symptoms import Signature, difference_signature, features_of_steps, has_symptom
@@ -117,6 +120,10 @@ class _Outcome(NamedTuple):
     is_skipped: bool = False
 
 
+type _Plays = Generator[list[_Play], Sequence[_Outcome], list[tuple[_Outcome, _Outcome]]]
+"""Plays a batch, and returns the outcomes of the candidate and the control for each trace."""
+
+
 @final
 class Scheduler:
     """Plays the traces that tasks request, using one ``Comparison``. ``contrast`` is given if that has a control."""
@@ -127,7 +134,8 @@ class Scheduler:
         self.abandoned = 0
         """The number of traces whose play a failure of the server has cut short."""
         self.contrast = contrast
-        self._sides = (False,) if contrast is None else (False, True)
+        self.awaiting_control = 0
+        """The number of new traces that have differed from refjs, and whose play on the control has not ended."""
         self._comparison = comparison
         self._playing: dict[Hashable, _Play] = {}
         self._skipped: list[Hashable] = []
@@ -137,9 +145,7 @@ class Scheduler:
         A later trace is skipped if it uses everything that one of the crashing traces used.
         """
         arrivals = count(1)  # Confirming and shrinking go before new traces, and their latest round goes first.
-        self._loop = Loop[_Play, _Outcome](
-            self, rank=lambda play: (0 if play.speed == FAST else -next(arrivals),), together=len(self._sides)
-        )
+        self._loop = Loop[_Play, _Outcome](self, rank=lambda play: (0 if play.speed == FAST else -next(arrivals),))
 
     def run(
         self,
@@ -155,17 +161,34 @@ class Scheduler:
         self._loop.add_task(self._play_on_each_server(task))
 
     def _play_on_each_server(self, task: Task[None]) -> Generator[list[_Play], Sequence[_Outcome]]:
-        sides = len(self._sides)
         with suppress(StopIteration):
             batch = next(task)
             while True:
-                outcomes = yield [_Play(trace, batch.speed, side) for trace in batch.traces for side in self._sides]
+                if self.contrast is None:
+                    outcomes = yield [_Play(trace, batch.speed, on_control=False) for trace in batch.traces]
+                    batch = task.send([each.deviation for each in outcomes])
+                    continue
+                play = self._play_control_after_difference if batch.speed == FAST else self._play_together
                 # A play on one server proves nothing if the other one was skipped.
-                skipped = {at // sides for at, each in enumerate(outcomes) if each.is_skipped}
-                found = [None if at // sides in skipped else each.deviation for at, each in enumerate(outcomes)]
-                if self.contrast is not None and not batch.is_separate:
-                    found = list(map(self.contrast, found[::2], found[1::2], strict=False))
-                batch = task.send(found)
+                pairs = [
+                    (None, None) if one.is_skipped or other.is_skipped else (one.deviation, other.deviation)
+                    for one, other in (yield from play(batch))
+                ]
+                batch = task.send([*chain(*pairs)] if batch.is_separate else [*starmap(self.contrast, pairs)])
+
+    def _play_together(self, batch: Batch) -> _Plays:
+        """Play on both servers at once. The traces that confirm or shrink a difference would otherwise wait twice."""
+        outcomes = yield [_Play(trace, batch.speed, side) for trace in batch.traces for side in (False, True)]
+        return list(zip(outcomes[::2], outcomes[1::2], strict=True))
+
+    def _play_control_after_difference(self, batch: Batch) -> _Plays:
+        outcomes = yield [_Play(trace, FAST, on_control=False) for trace in batch.traces]
+        differing = [at for at, each in enumerate(outcomes) if each.deviation is not None]
+        self.awaiting_control += len(differing)
+        played = yield [_Play(batch.traces[at], FAST, on_control=True) for at in differing]
+        self.awaiting_control -= len(differing)
+        of_control = dict(zip(differing, played, strict=True))
+        return [(each, of_control.get(at, _Outcome())) for at, each in enumerate(outcomes)]
 
     def has_room(self, case: _Play | None = None) -> bool:
         """Tell the loop whether a play may start."""

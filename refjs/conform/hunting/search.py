@@ -5,17 +5,16 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import cache, partial
-from itertools import islice, takewhile
+from itertools import takewhile
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import TargetError
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.cases import BATCH, STANDALONE, Need, Part, RandomCases, build_generated_cases
+from refjs.conform.hunting.cases import Need, Part
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.cluster_crashes import examine_crash
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
@@ -23,26 +22,27 @@ from refjs.conform.hunting.degraded import DegradedSearch, play_on_processes
 from refjs.conform.hunting.fatal import CulpritShrinker, count_crashes, find_fatal_trace
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import Scheduler
+from refjs.conform.hunting.supply import Supply
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.running.selection import Selection
 from refjs.conform.running.shared_server import delete_own_streams
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import TraceDeviation
-from refjs.conform.traces.setup import Account, Setup
-from refjs.conform.traces.trace import Trace, setups_of
+from refjs.conform.traces.setup import Setup
+from refjs.conform.traces.trace import Trace
 from refjs.core.types.profile import profile
 from refjs.search.confirmation import Counts, Side
 from refjs.support.internal_error import InternalError
-from refjs.support.wording import format_count
 
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
 _FAILED_STARTS: Final = 3
 """A search gives up sooner if none of its clusters has ever formed."""
-_RESERVE: Final = 0.15
+_RESERVE: Final = 0.2
 """The fraction of its time that a short search reserves for confirming and shrinking its last differences."""
-_RESERVE_SECONDS: Final = 40.0
+_RESERVE_SECONDS: Final = 60.0
+_CLUSTER_RESERVE_SECONDS: Final = 110.0
 """The number of seconds that a search of medium length reserves instead."""
 _RESERVE_IF_LONG: Final = 0.06
 """The fraction that a long search reserves. Shrinking a trace with restarts can take minutes."""
@@ -54,15 +54,10 @@ _DEGRADED_AT_ONCE: Final = 8
 """The number of rounds on degraded clusters that run at once. They mostly wait for timeouts."""
 _DEGRADED_RESERVE: Final = 0.4
 """The fraction of that search's time in which it only confirms differences. Each needs seven more rounds."""
-_RANDOM_STEPS: Final = 2
-"""The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
 """The number of timed traces that start together. A random trace waits for much longer than a generated case."""
 _HEAD_START: Final = 10.0
-"""The CPU seconds that do not count towards a search's share. It needs several to build its generated cases."""
-_BUILDING_SECONDS: Final = 0.02
-"""How long a search works on its generated cases after each random trace, until they are complete."""
-_WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
+"""The CPU seconds that do not count towards a search's share. It needs several to start its first batch."""
 
 
 class Search(NamedTuple):
@@ -81,7 +76,6 @@ class Search(NamedTuple):
     selection: Selection = Selection()
     strict: bool = False
     part: Part = Part.ALL
-    random_only: bool = False
     cores: float = 1.0
     """The share of a core above which the search starts no new traces."""
     control: str = ""
@@ -132,8 +126,6 @@ class Done(NamedTuple):
     played: int
     explains: tuple[int, ...]
     """For each ``Caught`` message in order, the number of traces that showed the same difference."""
-    cases_left: int
-    """The number of generated cases that were not started."""
     unexamined: int
     """The number of differences that were neither reported nor attributed to a reported one."""
     part: Part = Part.ALL
@@ -172,6 +164,12 @@ def search(task: Search, out: Connection) -> None:
         delete_own_streams([] if task.command else [task.url])
 
 
+def _choose_reserve(task: Search) -> float:
+    """Return the number of seconds at the end of a search in which it starts no new trace."""
+    seconds = _CLUSTER_RESERVE_SECONDS if task.need is Need.CLUSTER else _RESERVE_SECONDS
+    return min(_RESERVE * task.seconds, max(seconds, _RESERVE_IF_LONG * task.seconds))
+
+
 @final
 class Searcher:
     """The state of one search. Every result is passed to ``send``, and the last one is always ``Done``."""
@@ -189,10 +187,9 @@ class Searcher:
         self._began = time.monotonic()
         self._causes = Causes()
         self._shrinker = CulpritShrinker(self._is_timed_out_or_orphaned)
-        self._generated: deque[Case] = deque()
-        self._building: Iterator[Sequence[Case]] | None = None
+        self._unsupported: list[frozenset[str]] = []
         self._errors = 0
-        self._done = Done(task.need, 0, (), 0, 0, task.part)
+        self._done = Done(task.need, 0, (), 0, task.part)
         self._control: OwnedServer | None = None
 
     def run(self) -> None:
@@ -215,10 +212,7 @@ class Searcher:
         finally:  # This also runs if the parent terminates the search.
             causes = self._causes
             done = self._done._replace(explains=tuple(cause.explains for cause in causes), unexamined=causes.unexamined)
-            if self._building is not None:
-                self._send(Untried(f"The hunt ended before it had built its cases {task.need.description}."))
-            done = done._replace(cases_left=len(self._generated), passed=frozenset(causes.passed))
-            self._send(done._replace(cpu_seconds=time.process_time()))
+            self._send(done._replace(passed=frozenset(causes.passed), cpu_seconds=time.process_time()))
 
     def _is_timed_out_or_orphaned(self, reserve: float = 0.0) -> bool:
         return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent
@@ -255,16 +249,15 @@ class Searcher:
 
     def _run_search(self, server: OwnedServer | None) -> None:
         task, target = self._task, self._make_target(server)
-        if not task.random_only and task.need in STANDALONE:
-            self._building = build_generated_cases(task.need, target.profile, task.seed, task.part)
-        drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
+        is_supported = cache(partial(self._check_and_report_setup, server))
+        drawn = Supply(
+            task.need, task.seed, target.profile, task.part, selection=task.selection, is_supported=is_supported
+        )
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = target.make_scheduler(task.need)
         triage = Triage(scheduler, self._causes, self._send_deviation_to_parent)
-        reserve = min(_RESERVE * task.seconds, max(_RESERVE_SECONDS, _RESERVE_IF_LONG * task.seconds))
-        cases = takewhile(
-            lambda _: not self._is_timed_out_or_orphaned(reserve), self._mix_random_and_generated_cases(server, drawn)
-        )
+        reserve = _choose_reserve(task)
+        cases = takewhile(lambda _: not self._is_timed_out_or_orphaned(reserve), drawn)
 
         def listen() -> bool:
             """Take in what the other searches have found, and return whether the time is up."""
@@ -281,6 +274,8 @@ class Searcher:
             while not self._is_timed_out_or_orphaned() and self._errors < _ERRORS:
                 try:
                     scheduler.run(map(triage.play_confirm_and_shrink, cases), listen, self._has_used_cpu_share)
+                    while (again := triage.take_undecided_cases()) and not listen():
+                        scheduler.run(again, listen)
                     break
                 except TargetError as error:
                     fatal = self._examine_failed_server(server, target, scheduler, error)
@@ -291,29 +286,26 @@ class Searcher:
             scheduler.close()
         finally:
             counts = {"played": scheduler.played, "examined": triage.examined, "random": triage.random}
-            counts |= {"abandoned": scheduler.abandoned, "unconfirmed": triage.unconfirmed_count}
+            counts |= {
+                "abandoned": scheduler.abandoned,
+                "unconfirmed": triage.unconfirmed_count + scheduler.awaiting_control,
+            }
             self._done = self._done._replace(dropped=triage.dropped, **counts)  # type: ignore[arg-type]
             triage.report_unshrunk_deviations()
             self._shrinker.close()
             if task.need is Need.CLUSTER:  # The comparison owns the servers.
                 scheduler.close()
 
-    def _filter_and_report_unsupported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
-        """Yield the cases whose set-ups the server supports, and report the others as not tried."""
-        obstacle = cache(partial(self._find_setup_obstacle, server))
-        left_out = Counter[tuple[str, str]]()
-        reasons: dict[str, str] = {}
-        for case in cases:
-            for setup in setups_of(case.trace):
-                kind = " and ".join(setup.used_setting_kinds())
-                # One failure rules out a kind of set-up, because a server that does not start may take long to fail.
-                if reason := reasons.get(kind) or obstacle(setup.server_sharing_key()):
-                    left_out[kind, reasons.setdefault(kind, reason)] += 1
-                    break
-            else:
-                yield case
-        for (kind, reason), count in left_out.items():
-            self._send(Untried(f"The hunt did not try {format_count(count, 'generated case')} with {kind}. {reason}"))
+    def _check_and_report_setup(self, server: OwnedServer | None, setup: Setup) -> bool:
+        """Return whether the servers can have a set-up. If not, report that kind of set-up as not tried."""
+        kinds = frozenset(setup.used_setting_kinds())
+        # One failure rules out a kind of set-up, because a server that does not start may take long to fail.
+        if any(each <= kinds for each in self._unsupported):
+            return False
+        if reason := self._find_setup_obstacle(server, setup):
+            self._unsupported.append(kinds)
+            self._send(Untried(f"The hunt played no trace with {' and '.join(setup.used_setting_kinds())}. {reason}"))
+        return not reason
 
     def _find_setup_obstacle(self, server: OwnedServer | None, setup: Setup) -> str:
         """Return why the server or the control cannot have a set-up, or an empty string."""
@@ -409,33 +401,6 @@ class Searcher:
         else:  # The start command can run only one server at a time.
             report(culprit.shrink(server, is_over))
         return culprit.original
-
-    def _mix_random_and_generated_cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
-        """Yield random traces and generated cases in turns. Traces with restarts take turns by the batch."""
-        task, credit = self._task, 0
-        can_draw = task.part is not Part.SETUPS or not self._find_setup_obstacle(server, _WITH_ACCOUNTS)
-        randoms = task.selection.strip_unselected_features(drawn) if can_draw else iter(())
-        turn = BATCH if task.need is Need.RESTARTS else 1
-        while can_draw or self._generated or self._building is not None:
-            for case in islice(randoms, turn):
-                credit += len(case.trace.steps) if self._building is None else 0
-                yield case
-            self._build_generated_cases(server, turn * _BUILDING_SECONDS)
-            while self._generated and (credit > 0 or not can_draw):
-                for _ in range(min(turn, len(self._generated))):
-                    credit -= _RANDOM_STEPS * len(self._generated[0].trace.steps)
-                    yield self._generated.popleft()
-
-    def _build_generated_cases(self, server: OwnedServer | None, seconds: float) -> None:
-        """Continue to build the generated cases for about ``seconds``."""
-        until = time.monotonic() + seconds
-        while self._building is not None and time.monotonic() < until:
-            chosen = next(self._building, None)
-            if chosen is None:
-                self._building = None
-            elif chosen:
-                selected = self._task.selection.select_generated_cases(iter(chosen))
-                self._generated += self._filter_and_report_unsupported_cases(server, selected)
 
     def _send_deviation_to_parent(self, cause: Cause, case: Case) -> None:
         self._send(Caught(self._task.need, cause.deviation, case, cause.minimal))

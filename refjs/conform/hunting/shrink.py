@@ -30,7 +30,9 @@ from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.replication import add_counterparts, add_replicas
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import (
+    AFTER_TIMERS,
     REST,
+    SETS_TIMER,
     Connect,
     Disconnect,
     Disrupt,
@@ -210,7 +212,8 @@ def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:
     kept = _KEPT_IN_CLUSTERS if needs_cluster(trace) else ()
     for index, step in enumerate(trace.steps):
         before = trace.steps[index - 1].at if index else 0
-        if step.at - before > _PACE and not needs_cluster(trace):
+        is_for_timers = isinstance(step, Request) and step.lane.startswith(AFTER_TIMERS)
+        if step.at - before > _PACE and not needs_cluster(trace) and not is_for_timers:
             yield _Edit(index, _GAP)
         if isinstance(step, Request):
             if step.repeat > 1:
@@ -263,6 +266,11 @@ def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
 
 def _exclude_needed_waits_from_drops(trace: Trace, dropped: set[int]) -> set[int]:
     """Do not drop a step that waits for the server to settle. Without it, a race would look like a difference."""
+    has_timer = False
+    for index, lane in enumerate(getattr(step, "lane", "") for step in trace.steps):
+        if has_timer and lane.startswith(AFTER_TIMERS):
+            dropped, has_timer = dropped - {index}, False
+        has_timer |= SETS_TIMER in lane and index not in dropped
     left = [step for index, step in enumerate(trace.steps) if index not in dropped]
     if not _BACKGROUND.search(msgspec.json.encode(left)):
         return dropped

@@ -44,6 +44,8 @@ def difference_signature(deviation: TraceDeviation) -> Signature:
     step = find_step_by_lane(deviation.trace, mismatch.lane)
     request = "-ERR" if step is None else short_step_name(step)
     location = _NUMBER.sub("", mismatch.place)
+    if isinstance(step, Operate) and step.action == "compare":  # The sentence names the fields, and has no numbers.
+        return Signature(request, location, str(mismatch.theirs))
     # Ignore the exact endpoint, because many different responses include the same configuration object.
     if ".config" in location:
         request, location = request.partition(".")[0], location[location.index(".config") :]

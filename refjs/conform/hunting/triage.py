@@ -41,7 +41,7 @@ from refjs.search.shrinking import Pace
 
 _SHRINKING: Final = 8
 """The maximum number of traces to minimise concurrently. One minimised trace often explains other differences."""
-_TURNS: Final = 4
+_TURNS: Final = 2
 """The maximum number of times that a test case is played.
 
 Before each replay, the trace is edited to avoid the bugs that it has already revealed.
@@ -76,7 +76,7 @@ class _Difference(NamedTuple):
 @final
 @dataclass(slots=True)
 class _Group:
-    """The unexplained differences that have the same symptom and come from cases for the same rule."""
+    """The unexplained differences that have the same symptom."""
 
     symptom: Signature
     seen: list[_Difference] = field(default_factory=list)
@@ -103,8 +103,9 @@ class Triage:
         self._has_control = scheduler.contrast is not None
         self._causes = causes
         self._report = report
-        self._groups: dict[tuple[Signature, tuple[str, ...]], _Group] = {}
+        self._groups: dict[Signature, _Group] = {}
         self._shrinking: dict[Signature, _Group] = {}
+        self._undecided: list[tuple[Case, Trace]] = []
         self.dropped = Counter[Dropped]()
         self.examined = self.random = 0
         """The number of cases whose first play has ended, and the number of random ones among them."""
@@ -117,19 +118,32 @@ class Triage:
     def play_confirm_and_shrink(self, case: Case) -> Task[None]:
         """Play a test case, and confirm and shrink any difference from refjs.
 
-        A generated case is then played again without the step or field that triggers the difference, which may hide
-        others. Instead of repeating a random trace, the hunt plays a new one.
+        A trace of the corpus is then played again without the step or field that triggers the difference, which may
+        hide others. Instead of repeating a random trace, the hunt plays a new one.
         """
         yield from self._play_and_examine_trace(case, case.trace, _TURNS if case.name else 1)
         self.examined, self.random = self.examined + 1, self.random + (not case.name)
 
+    def take_undecided_cases(self) -> list[Task[None]]:
+        """Return tasks that repeat the traces that differed only while the machine was overloaded."""
+        undecided, self._undecided = self._undecided, []
+        return [self._replay_undecided_case(*each) for each in undecided]
+
+    def _replay_undecided_case(self, case: Case, trace: Trace) -> Task[None]:
+        yield from self._play_and_examine_trace(case, trace, 0)
+        self.dropped[Dropped.BUSY] -= 1
+
+    def _postpone_case(self, case: Case, trace: Trace) -> None:
+        self.dropped[Dropped.BUSY] += 1
+        self._undecided.append((case, trace))
+
     def _play_and_examine_trace(self, case: Case, trace: Trace, turns: int) -> Task[None]:
         deviation, _ = yield from play_until_on_time(trace, FAST)
-        if deviation is None or deviation.inconclusive:
-            self.dropped[Dropped.BUSY] += deviation is not None
-            return
-        for each in split_into_differences(deviation):
-            self._match_cause_or_queue_deviation(case, each, turns - 1 if each is deviation else 0)
+        if deviation is not None and deviation.inconclusive:
+            self._postpone_case(case, trace)
+        elif deviation is not None:
+            for each in split_into_differences(deviation):
+                self._match_cause_or_queue_deviation(case, each, max(turns - 1, 0) if each is deviation else 0)
 
     def _match_cause_or_queue_deviation(self, case: Case, deviation: TraceDeviation, turns: int) -> None:
         difference = _Difference(
@@ -142,7 +156,7 @@ class Triage:
         elif self._causes.is_symptom_limit_reached(deviation):
             self._causes.unexamined += 1
         else:
-            group = self._groups.setdefault((symptom, case.rules[:1]), _Group(symptom))
+            group = self._groups.setdefault(symptom, _Group(symptom))
             group.seen.append(difference)
             self._confirm_shortest_in_group(group)
 
@@ -168,7 +182,7 @@ class Triage:
             deviation = yield from count_plays(trace, group.symptom, URGENT)
         group.confirming = False
         if self._has_control and deviation is not None and deviation.inconclusive:
-            self.dropped[Dropped.BUSY] += 1
+            self._postpone_case(difference.case, trace)
         elif not has_symptom(deviation, group.symptom):
             self.dropped[
                 Dropped.CHANCE if self._has_control else Dropped.GONE if deviation is None else Dropped.CHANGED

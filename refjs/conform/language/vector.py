@@ -30,6 +30,8 @@ from refjs.core.types.units import HOUR, Nanos
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.frames import encode_utf8_lossless
 
+NO_RULE: Final = "GEN-000"
+"""The requirement of a vector that was made from a random trace, and is about no particular rule."""
 SCHEMA_PATH: Final = Path(__file__).parents[1] / "vector.schema.json"
 SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text(encoding="utf-8"))
 _SHOWN: Final = 200

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import SocketLink, TargetError
 from refjs.conform.language.matching import Json
+from refjs.conform.owned.replica_states import JSZ_OPTIONS, list_differing_fields
 from refjs.conform.owned.server_group import ServerGroup
 from refjs.conform.traces.replication import BRINGS_BACK
 from refjs.conform.traces.setup import PASSWORD
@@ -28,6 +29,7 @@ _SETTINGS: Final[_Object] = {
     "accounts": {"$SYS": {"users": [{"user": _SYSTEM["user"], "password": PASSWORD}]}},
     "lame_duck_grace_period": "1s",
 }
+_JSZ: Final = "$SYS.REQ.SERVER.PING.JSZ"
 _SETTLE_SECONDS: Final = 30
 """The time for several elections, one after another."""
 _POLL_SECONDS: Final = 0.02
@@ -36,6 +38,8 @@ _READ_SECONDS: Final = 1
 """A group without a leader may not respond at all, so a request that only reads is soon repeated."""
 _STEP_DOWN_SECONDS: Final = 3
 _CHANGE_SECONDS: Final = 10
+_CONVERGE_SECONDS: Final = 3
+"""The time in which the replicas of an idle stream apply everything, even on a busy machine."""
 _NOT_FOUND: Final = (10014, 10059)
 
 
@@ -144,7 +148,8 @@ class Operator:
         if group is None:
             return
         if step.action == "scale":
-            self._change(f"STREAM.UPDATE.{stream}", {**group.config, "num_replicas": step.replicas})
+            if not step.is_combined or group.config.get("num_replicas") != step.replicas:
+                self._change(f"STREAM.UPDATE.{stream}", {**group.config, "num_replicas": step.replicas})
             self.settle_stream(stream, consumers, lambda each: len(each.peers) == step.replicas)
         elif len(group.peers) < len(self._list_running_servers()):
             followers = [each for each in group.peers if each != group.leader]
@@ -156,6 +161,27 @@ class Operator:
             self.settle_stream(
                 stream, consumers, lambda each: left not in each.peers and len(each.peers) == len(group.peers)
             )
+
+    def compare_replicas(self, stream: str) -> str | None:
+        """Return a sentence that says how the replicas of a stream and its consumers keep differing, if they do."""
+        group, running = self._settle_group("STREAM", stream), self._list_running_servers()
+        peers = [each for each in group.peers if each in running] if group else []
+        until, gap, problem = time.monotonic() + _CONVERGE_SECONDS, _POLL_SECONDS, None
+        while len(peers) > 1:
+            is_last = time.monotonic() > until
+            responses = [
+                self._request(
+                    _JSZ, {**JSZ_OPTIONS, "server_name": each, "exact_match": True}, _CHANGE_SECONDS, "system"
+                )
+                for each in peers
+            ]
+            if not all("data" in each for each in responses):
+                return "A server did not answer JSZ."
+            fields = list_differing_fields(responses, stream)
+            problem = f"The replicas differ in {', '.join(fields)}." if fields else None
+            if problem is None or is_last or self._is_over.wait(gap := 3 * gap):
+                break
+        return problem
 
     def _change_leader(self, kind: str, path: str, wanted: str) -> None:
         leaders: list[str] = []
@@ -212,7 +238,7 @@ class Operator:
             raise UnsettledError(f"The request was refused with error {error.get('err_code')}.")
 
     def _request(self, endpoint: str, body: Json = None, seconds: int = _READ_SECONDS, account: str = "") -> _Object:
-        """Return the response to an API request, or an empty object if there is none."""
+        """Return the response to an API or system request, or an empty object if there is none."""
         link = self._link = self._link or SocketLink(self._group.server("").target)
         if account not in self._parsers:
             link.open(account)
@@ -221,7 +247,7 @@ class Operator:
             self._parsers[account] = ClientParser()
         sid = secrets.token_hex(8).encode()
         inbox, payload = b"_INBOX." + sid, b"" if body is None else json.dumps(body).encode()
-        request = client.pub(f"$JS.API.{endpoint}".encode(), payload, inbox)
+        request = client.pub((endpoint if endpoint.startswith("$") else f"$JS.API.{endpoint}").encode(), payload, inbox)
         link.send(account, client.sub(inbox, sid) + client.unsub(sid, 1) + request)
         until = link.now() + seconds * SECOND
         while link.now() < until and not self._is_over.is_set():

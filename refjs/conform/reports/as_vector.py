@@ -16,6 +16,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple, final
 
 from refjs.conform.language.matching import Json
+from refjs.conform.language.vector import NO_RULE
 from refjs.conform.reports.patterns import PREFIX, Patterns
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import MEMBER, UNORDERED
@@ -107,7 +108,7 @@ def convert_to_vector(case: Case, profile: Profile = DEFAULT) -> Object:
     return {
         "id": stable_vector_id(case),
         "title": case.title,
-        "requirements": [*dict.fromkeys(case.rules)],
+        "requirements": [*dict.fromkeys(case.rules or [NO_RULE])],
         "features": ["headers", "jetstream"],
         "steps": [{"op": "connect"}, *steps],
         "cleanup": _build_cleanup_steps(trace),
@@ -117,7 +118,7 @@ def convert_to_vector(case: Case, profile: Profile = DEFAULT) -> Object:
 def stable_vector_id(case: Case) -> str:
     """Return a stable vector ID, which consists of the main rule's ID and a hash of the case name."""
     number = int.from_bytes(sha256(case.name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
-    return f"{case.rules[0]}/{number}"
+    return f"{case.rules[0] if case.rules else NO_RULE}/{number}"
 
 
 def _substitute_name_prefix(text: str, prefix: str) -> str:

@@ -12,7 +12,7 @@ from refjs.conform.scorecard import Row
 from refjs.support.wording import format_count
 
 _DROPPED_MAX: Final = 0.1
-"""The share of a search's traces, or of one kind of vector, that may stay undecided in a run that passes."""
+"""The share of one kind of vector that may stay without a verdict in a run that passes."""
 _MISSED: Final = (NO_TIME, LOST, INTERRUPTED)
 
 
@@ -72,7 +72,7 @@ def measure_coverage(
     for search in merged:
         if search.examined < search.needed:
             found.append(f"Only {search.examined:,} traces {search.kind} were examined. A pass needs {search.needed}.")
-        elif search.undecided > _DROPPED_MAX * search.examined:
+        elif search.undecided:
             found.append(f"{search.undecided:,} of {search.examined:,} traces {search.kind} stayed undecided.")
     if not merged and not ran:
         found.append("No test ran.")

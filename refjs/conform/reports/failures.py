@@ -20,7 +20,7 @@ from refjs.conform.language.differences import (
 from refjs.conform.language.endpoint import PUBLISH
 from refjs.conform.language.imitation import Imitation, is_api_response
 from refjs.conform.language.matching import Json
-from refjs.conform.language.vector import Expect, Need, Request, Silent
+from refjs.conform.language.vector import NO_RULE, Expect, Need, Request, Silent
 from refjs.conform.releases import known
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import MOMENT, Kind, classify_deviation, operation_name_of_step
@@ -96,7 +96,7 @@ def _failures_of_vector(outcome: Outcome, case: Case | None, is_served: Callable
     for failure in outcome.failures:
         step = _find_originating_step(failure, steps)
         common = Deviation(
-            rules=vector.requirements,
+            rules=[each for each in vector.requirements if each != NO_RULE],
             title=vector.title,
             vector=vector.id,
             test=vector,

@@ -10,15 +10,17 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatchcase
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from refjs.conform import corpus, families
+from refjs.conform import corpus
 from refjs.conform.corpus import Entry
 from refjs.conform.language import vector
 from refjs.conform.language.matching import Json, PatternError
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
+from refjs.conform.traces.stored import read_corpus, read_named_cases
 from refjs.core.types.profile import DEFAULT, Profile, profile
 from refjs.search.signals import leave_process_group
 from refjs.search.workers import STOP_REQUESTED, ProcessPool
@@ -39,12 +41,14 @@ _LONGEST: Final = 80
 def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = DEFAULT) -> list[Case]:
     """Return the cases whose name or ID matches a glob and that check one of ``requirements``.
 
-    An empty list of globs or requirements matches every case.
+    An empty list of globs or requirements matches every case. If both are empty, the result is only the corpus.
     """
+    cases = chain(read_named_cases(wanted) if globs or requirements else (), read_corpus(wanted))
     return [
         case
-        for case in families.cases(wanted)
-        if (not requirements or not set(requirements).isdisjoint(case.rules))
+        for case in {case.name: case for case in cases}.values()
+        if case.title
+        and (not requirements or not set(requirements).isdisjoint(case.rules))
         and (
             not globs
             or any(fnmatchcase(case.name, glob) or fnmatchcase(stable_vector_id(case), glob) for glob in globs)
@@ -85,7 +89,7 @@ def export_vectors(folder: Path, wanted: Profile, progress: Progress) -> int:
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
         _write_file(folder / path.parent.name / path.name, path.read_text(encoding="utf-8"))
         count += 1
-    cases = choose((), (), wanted)
+    cases = choose(["*"], (), wanted)
     progress.update(completed=count, total=count + len(cases))
     with _convert_cases_to_vectors(cases, wanted.release) as written:
         for case, described in zip(cases, written, strict=True):

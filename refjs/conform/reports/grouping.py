@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from refjs.conform import levels
 from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.language.vector import NO_RULE
 from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, failing_step, is_read_only, operation_name_of_step
@@ -69,7 +70,7 @@ class _Node:
         self.symptom = symptom_of(failure)
         self.test: Hashable = failure.vector or id(failure.trace or failure)
         main_rules = failure.test.requirements if failure.test else failure.rules
-        self.rule = main_rules[0] if main_rules else ""
+        self.rule = main_rules[0] if main_rules and main_rules[0] != NO_RULE else ""
         self.evidence = ""
         self.fix = last_failing_releases(failure.vector, release)
         """Identifies the nats-server releases that fixed the failure. A root holds the value for its whole group."""

@@ -184,12 +184,12 @@ def run(  # noqa: PLR0913 (many independent options)
     pool: ServerPool | None = None,
     release: str | None = None,
     more: Iterable[Entry] = (),
-    on_done: Callable[[], None] = lambda: None,
+    on_done: Callable[[Outcome], None] = lambda _: None,
 ) -> Report:
     """Run each vector on its own connections and return the verdicts in the order of ``entries``.
 
     The vectors in ``more`` run after the vectors in ``entries``, and can be generated while ``entries`` are running.
-    ``on_done`` is called after each vector finishes. ``pool`` provides dedicated servers for the vectors that restart
+    ``on_done`` gets the outcome of each vector. ``pool`` provides dedicated servers for the vectors that restart
     or reconfigure a server. A vector that asks for a stream on shared subjects, such as ``>``, runs last and alone.
 
     ``salt`` makes the stream and subject names of this run unique. ``baseline`` maps the ID of each vector that is
@@ -227,7 +227,7 @@ class _Runner:
     salt: str
     expected: Mapping[str, str]
     pool: ServerPool | None
-    on_done: Callable[[], None]
+    on_done: Callable[[Outcome], None]
     errors: list[InternalError] = field(default_factory=list)
     finished: dict[int, Outcome] = field(default_factory=dict)
     """The latest outcome of each vector that has run, by the identity of its entry."""
@@ -264,7 +264,7 @@ class _Runner:
                 self._tokens.add(derive_unique_name_prefix(salt))
         self.finished[id(entry)] = outcome
         if not time:
-            self.on_done()
+            self.on_done(outcome)
         return outcome
 
     def rerun_failed_vectors(self, outcomes: list[Outcome]) -> list[Outcome]:
@@ -288,8 +288,9 @@ class _Runner:
     def run_exclusive_vector(self, entry: Entry) -> Outcome:
         """Run a vector that asks for a stream on shared subjects, unless such a stream is already in the way."""
         if self._captured_by is not None:
-            self.on_done()
-            return Outcome(entry, Verdict.SKIPPED, f"{BLOCKED}{self._captured_by.entry.vector.id}")
+            outcome = Outcome(entry, Verdict.SKIPPED, f"{BLOCKED}{self._captured_by.entry.vector.id}")
+            self.on_done(outcome)
+            return outcome
         outcome = self.check(entry)
         if (
             outcome.failure is not None

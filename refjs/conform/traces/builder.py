@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -10,7 +10,18 @@ from msgspec.structs import replace
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.setup import Setup
-from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.trace import (
+    REST,
+    SETS_TIMER,
+    Ack,
+    Confirm,
+    Request,
+    Restart,
+    Step,
+    Subscribe,
+    Trace,
+    Unsubscribe,
+)
 from refjs.core.types.units import SECOND
 
 Object = dict[str, Json]
@@ -40,10 +51,6 @@ class Case(NamedTuple):
     trace: Trace
 
 
-type Family = Callable[[], Iterator[Case]]
-"""A function that yields the same test cases in the same order on every call."""
-
-
 class TraceBuilder:
     """Builds a trace. ``%`` in a name or subject is a placeholder for a prefix that is unique to the trace.
 
@@ -59,12 +66,12 @@ class TraceBuilder:
         self.settle = settle
         self.account = ""
         """The account that performs the next steps, or an empty string for the first or only account."""
-        self._pace = pace
+        self.pace = pace
 
     def add(self, step: Step) -> None:
         """Append ``step`` and advance the time."""
         self.steps.append(replace(step, account=self.account) if self.account else step)
-        self.now += self._pace
+        self.now += self.pace
 
     def lane(self, kind: str) -> str:
         """Return a unique name, starting with ``kind``, under which the next step's replies are recorded.
@@ -195,6 +202,6 @@ def has_pause(trace: Trace) -> bool:
 
 def has_message_or_id_expiry(trace: Trace) -> bool:
     """Return whether messages or message IDs can expire during ``trace``, so that the timing of steps matters."""
-    bodies = [step.json for step in trace.steps if isinstance(step, Request)]
+    bodies = [step.json for step in trace.steps if isinstance(step, Request) and SETS_TIMER not in step.lane]
     ages = (body.get(name) for body in bodies if isinstance(body, dict) for name in ("max_age", "duplicate_window"))
     return any(isinstance(age, int) and 0 < age < _LONG for age in ages)

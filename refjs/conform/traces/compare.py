@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from refjs.conform.language import imitation
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.player import Heard, Recording
-from refjs.conform.traces.trace import MARK
+from refjs.conform.traces.trace import FETCHES_REST, MARK
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
@@ -54,6 +54,7 @@ _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
 _OF_PLACEMENT: Final = ("cluster", "alternates", "num_replicas", "last_active")
 _OF_LEADERS: Final = re.compile(r"\$JS\.EVENT\.ADVISORY\.CONSUMER\.(LEADER_ELECTED|QUORUM_LOST|CREATED|PAUSE)\.")
 """Matches the advisories that a new leader or a new replica may send or repeat."""
+_ENDS_FETCH: Final = re.compile(r"NATS/1\.0 40[48] ")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d+) ?([^\r]*)(.*)", re.DOTALL)
 _MOMENT: Final = re.compile(r"@(-?\d+)")
 _ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
@@ -99,6 +100,8 @@ def normalize_recording(recording: Recording) -> Observations:
     for lane, described in lanes.items():
         if recording.is_clustered:
             described[:] = [each for each in described if not _OF_LEADERS.match(_get_message_subject(each))]
+            if lane.startswith(FETCHES_REST):
+                described[:] = [each for each in described if not _ENDS_FETCH.match(_get_message_headers(each))]
         if lane.startswith(UNORDERED):
             # Equal messages are ordered by arrival, because different members of a queue group may have received them.
             described.sort(key=lambda each: (serialize_without_times(each), arrival_time_ms(each) or 0))
@@ -193,6 +196,10 @@ def _move_unmatched_last(messages: Sequence[Json], others: Sequence[Json]) -> li
 
 def _get_message_subject(described: Json) -> str:
     return str(described.get("subject")) if isinstance(described, dict) else ""
+
+
+def _get_message_headers(described: Json) -> str:
+    return str(described.get("headers")) if isinstance(described, dict) else ""
 
 
 def compare_for_profile(

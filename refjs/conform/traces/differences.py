@@ -26,8 +26,11 @@ UNSETTLED: Final = "unsettled"
 
 The info requests that follow compare those values.
 """
+CHANGING: Final = f"{UNSETTLED}_state"
+"""The same for a request whose response may show the stored messages before or after a timer or a source has acted."""
 _PAGES: Final = ("streams", "consumers")
 _PROGRESS: Final = ("mirror", "sources", "delivered", "ack_floor")
+_STATE: Final = (*_PROGRESS, "state", "num_ack_pending", "num_redelivered", "num_pending")
 _INDEX: Final = re.compile(r"\[(\d+)\]")
 _FIELD: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(\w+)")
 """Matches a top-level field of a response, unless it shows which messages are stored or delivered."""
@@ -85,16 +88,19 @@ def _drop_response_fields(lanes: Observations, names: Collection[str]) -> Observ
 def _drop_unsettled_values(lanes: Observations) -> Observations:
     """Remove the values that a server may still be changing from the responses in ``UNSETTLED`` lanes."""
     return {
-        lane: _strip_progress_fields(heard) if lane.startswith(UNSETTLED) else heard for lane, heard in lanes.items()
+        lane: _strip_progress_fields(heard, _STATE if lane.startswith(CHANGING) else _PROGRESS)
+        if lane.startswith(UNSETTLED)
+        else heard
+        for lane, heard in lanes.items()
     }
 
 
-def _strip_progress_fields(heard: list[Json]) -> list[Json]:
+def _strip_progress_fields(heard: list[Json], dropped: Collection[str]) -> list[Json]:
     def strip(body: Json) -> Json:
         if not isinstance(body, dict):
             return body
         pages = {name: [*map(strip, each)] for name, each in body.items() if name in _PAGES and isinstance(each, list)}
-        return {name: each for name, each in (body | pages).items() if name not in _PROGRESS}
+        return {name: each for name, each in (body | pages).items() if name not in dropped}
 
     return [
         {**each, "json": strip(each["json"])} if isinstance(each, dict) and "json" in each else each for each in heard

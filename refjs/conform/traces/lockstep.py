@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple, final
 
 from refjs.conform.language.matching import Json
@@ -16,12 +17,15 @@ from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observa
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.stage import Performer
-from refjs.conform.traces.trace import REST, Request, Trace
+from refjs.conform.traces.trace import AFTER_TIMERS, REST, Request, Trace
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 _GAP_MAX: Final = SECOND
+_TIMER_PAUSE_MAX: Final = 2 * SECOND
 _POLL: Final = 8 * MILLISECOND
 """The initial interval for polling a server until its state matches the state of refjs."""
+_UNANSWERED_MAX: Final = 2
+"""A play on a cluster ends after this many missing replies. Its stream has stalled, and each wait is long."""
 _INFO: Final = "info"
 _PULL: Final = "pull"
 """The prefixes of the names that random traces give those requests."""
@@ -55,6 +59,8 @@ class Pace(Performer):
         """The time at which the previous step had all its responses."""
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
         self._starts = [*(step.at for step in trace.steps), ANY_TIME]
+        self._timer_pauses = {index: pause + 8 * self._pause for index, pause in _list_timer_pauses(trace).items()}
+        self.player.recording.paused = sum(self._timer_pauses.values())
         self._expected = expected
         self._counts: dict[int, dict[str, int]] = {}
         """For the index of each step, how many messages the lanes that it affects have received by its end."""
@@ -63,6 +69,7 @@ class Pace(Performer):
                 self._counts.setdefault(bisect_right(self._starts, time) - 1, {})[lane] = count
         self._missed: set[str] = set()
         """The names of the requests and subscriptions for which an expected message did not arrive in time."""
+        self._unanswered = 0
         self._silence = silence
         self._longest = timeout
         self._next = 0
@@ -81,17 +88,27 @@ class Pace(Performer):
 
     def _can_advance(self, now: Nanos) -> bool:
         """Return whether the previous step has received its responses or has timed out."""
+        if self._next in self._timer_pauses and now < (self._answered_at(now) + self._timer_pauses[self._next]):
+            return False
         if now >= self._since + (self._choose_timeout() if self._is_waiting() else self._silence):
             return True
         hurries = bool(self._awaited) and 0 < self._next < len(self._lanes) and not self._next_step_needs_idle()
         if not hurries or self._is_waiting():
             return False
-        self._answered = self._answered or now
-        return now >= self._answered + self._pause
+        return now >= self._answered_at(now) + self._pause
+
+    def _answered_at(self, now: Nanos) -> Nanos:
+        """Return when the previous step had all its responses, or timed out. That is ``now`` while it still waits."""
+        if not self._is_waiting() or now >= self._since + self._choose_timeout():
+            self._answered = self._answered or now
+        return self._answered or now
+
+    def _lacks_own_reply(self) -> bool:
+        own = self._lanes[self._next - 1] if self._next else ""
+        return own in self._lanes_missing_messages() and not own.startswith(_PULL)
 
     def _choose_timeout(self) -> Nanos:
-        own = self._lanes[self._next - 1]
-        if self._reply and own in self._lanes_missing_messages() and not own.startswith(_PULL):
+        if self._reply and self._lacks_own_reply():
             return self._reply
         if self._asks:
             return self._timeout if self._asks.startswith(REST) else self._catch_up
@@ -119,7 +136,12 @@ class Pace(Performer):
 
     def _repeat_poll_if_due(self, now: Nanos) -> bytes:
         """Return the bytes that repeat the polling request if a retry is due, or else empty bytes."""
-        if not self._asks or now < self._asked + self._gap or not self.player.recording.lanes[self._asks]:
+        if (
+            not self._asks
+            or self._answered
+            or now < self._asked + self._gap
+            or not self.player.recording.lanes[self._asks]
+        ):
             return b""
         self._asked = now
         self._gap = min(2 * self._gap, _GAP_MAX)
@@ -138,7 +160,8 @@ class Pace(Performer):
         self._since = self._asked = now
         self._answered = None
         self._asks, self._rests, self._gap = "", None, _POLL
-        if self._next == len(self._lanes):
+        self._unanswered += self._lacks_own_reply()
+        if self._next == len(self._lanes) or (self._reply and self._unanswered == _UNANSWERED_MAX):
             self.player.finished = True
             return b""
         self._missed |= self._lanes_missing_messages()
@@ -163,6 +186,15 @@ class Pace(Performer):
         """Return the names of the requests and subscriptions that have received fewer messages than expected."""
         lanes = self.player.recording.lanes
         return {lane for lane, count in self._awaited.items() if len(lanes.get(lane, ())) < count}
+
+
+def _list_timer_pauses(trace: Trace) -> dict[int, Nanos]:
+    """Return the pauses in which timers fire, by the index of the step that follows."""
+    return {
+        index: min((step.at - before.at) * MILLISECOND, _TIMER_PAUSE_MAX)
+        for index, (before, step) in enumerate(pairwise(trace.steps), start=1)
+        if isinstance(step, Request) and step.lane.startswith(AFTER_TIMERS)
+    }
 
 
 def _arrival_times_ms(heard: Sequence[Json]) -> list[int]:

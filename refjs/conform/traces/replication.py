@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import zip_longest
 from typing import Final
 
 from msgspec.structs import replace
@@ -28,9 +29,10 @@ def add_replicas(trace: Trace) -> Trace:
     """Give each stream configuration the number of replicas that the latest ``scale`` step has chosen, or else all."""
     scales: dict[str, int] = {}
     steps: list[Step] = []
-    for step in trace.steps:
-        if isinstance(step, Operate) and step.action == "scale":
-            scales[step.stream] = step.replicas
+    for step, following in zip_longest(trace.steps, trace.steps[1:]):
+        for each in (step, following) if isinstance(following, Operate) and following.is_combined else (step,):
+            if isinstance(each, Operate) and each.action == "scale":
+                scales[each.stream] = each.replicas
         if isinstance(step, Request):
             steps.append(_set_replicas(step, scales.get(step.subject.rpartition(".")[2], len(SERVERS))))
         else:
@@ -42,20 +44,27 @@ def remove_replicas(trace: Trace) -> Trace:
     """Return the form of a trace that a standalone server accepts."""
     if not needs_cluster(trace):
         return trace
-    steps = [_set_replicas(step, None) if isinstance(step, Request) else step for step in trace.steps]
+    steps = [_set_replicas(step, None) for step in trace.steps]
     return Trace(steps=steps, end=trace.end)
 
 
-def _set_replicas(step: Request, count: int | None) -> Request:
-    def change(config: Json) -> Json:
-        if not isinstance(config, dict):
-            return config
+def _set_replicas(step: Step, count: int | None) -> Step:
+    def change(config: dict[str, Json]) -> Json:
         others = {name: value for name, value in config.items() if name != "num_replicas"}
         return others if count is None else {**others, "num_replicas": count}
 
-    if step.subject.startswith(_RESTORES) and isinstance(step.json, dict) and "config" in step.json:
-        return replace(step, json={**step.json, "config": change(step.json["config"])})
-    return replace(step, json=change(step.json)) if step.subject.startswith(_CONFIGURES) else step
+    return map_stream_config(step, change)
+
+
+def map_stream_config(step: Step, change: Callable[[dict[str, Json]], Json]) -> Step:
+    """Apply ``change`` to the configuration in a request that creates, updates or restores a stream."""
+    if not isinstance(step, Request) or not isinstance(step.json, dict):
+        return step
+    if step.subject.startswith(_CONFIGURES):
+        return replace(step, json=change(step.json))
+    if step.subject.startswith(_RESTORES) and isinstance(config := step.json.get("config"), dict):
+        return replace(step, json={**step.json, "config": change(config)})
+    return step
 
 
 def add_counterparts(steps: Sequence[Step], dropped: set[int]) -> set[int]:

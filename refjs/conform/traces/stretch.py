@@ -6,6 +6,7 @@ A slower trace is less sensitive to the scheduling delays of a busy machine.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Collection
 from typing import Final
 
 import msgspec
@@ -13,6 +14,7 @@ import msgspec
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.moments import map_timestamps
 from refjs.conform.traces.trace import Ack, Request, Step, Trace
+from refjs.core.types.units import MILLISECOND
 
 _DURATIONS: Final = frozenset(
     {
@@ -28,6 +30,8 @@ _DURATIONS: Final = frozenset(
     }
 )
 """The request fields that hold durations in ns."""
+_ALL_DURATIONS: Final = _DURATIONS | {"subject_delete_marker_ttl"}
+"""The TTL of a marker is not stretched, because that of a message cannot be."""
 
 _MILLISECONDS: Final = re.compile(r"(?<=-NAK )\d+(?=ms)")
 _DELAY: Final = re.compile(r'(?:(?<="delay":)|(?<="delay": ))\d+')
@@ -40,23 +44,24 @@ def scale_trace_times(trace: Trace, factor: int) -> Trace:
 
 def _scale_step_times(step: Step, factor: int) -> Step:
     step = map_timestamps(msgspec.structs.replace(step, at=step.at * factor), lambda at: at * factor)
+    return map_durations(step, lambda duration: duration * factor, _DURATIONS)
+
+
+def map_durations(step: Step, change: Callable[[int], int], names: Collection[str] = _ALL_DURATIONS) -> Step:
+    """Apply ``change`` to the durations in the fields ``names`` of a request, or to the delay of an ack."""
     match step:
         case Request():
-            return msgspec.structs.replace(step, json=_scale_json_durations(step.json, factor))
+            return msgspec.structs.replace(step, json=_map_json_durations(step.json, change, names))
         case Ack():
-            text = step.text
-            for pattern in (_MILLISECONDS, _DELAY):
-                text = pattern.sub(lambda found: str(int(found[0]) * factor), text)
-            return msgspec.structs.replace(step, text=text)
+            text = _MILLISECONDS.sub(lambda found: str(change(int(found[0]) * MILLISECOND) // MILLISECOND), step.text)
+            return msgspec.structs.replace(step, text=_DELAY.sub(lambda found: str(change(int(found[0]))), text))
         case _:
             return step
 
 
-def _scale_json_durations(value: Json, factor: int, *, duration: bool = False) -> Json:
+def _map_json_durations(value: Json, change: Callable[[int], int], names: Collection[str], name: str = "") -> Json:
     if isinstance(value, dict):
-        return {key: _scale_json_durations(each, factor, duration=key in _DURATIONS) for key, each in value.items()}
+        return {key: _map_json_durations(each, change, names, key) for key, each in value.items()}
     if isinstance(value, list):
-        return [_scale_json_durations(each, factor, duration=duration) for each in value]
-    if duration and isinstance(value, int):
-        return value * factor
-    return value
+        return [_map_json_durations(each, change, names, name) for each in value]
+    return change(value) if name in names and isinstance(value, int) else value

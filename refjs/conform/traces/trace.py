@@ -38,6 +38,13 @@ REST: Final = "rest"
 settled.
 """
 
+AFTER_TIMERS: Final = f"{REST}_after_timers"
+"""The name prefix of a polling request before which even a play in lockstep makes its pause, so that timers fire."""
+SETS_TIMER: Final = "sets_timer"
+"""A part of the name of each request that starts such a timer."""
+FETCHES_REST: Final = "pull_rest"
+"""The name prefix of a pull request for all available messages. A cluster may end it with the status 404 or 408."""
+
 ARCHIVE: Final = "archive"
 """The name prefix that marks a subscription to a backup. The format differs, so only the end is compared."""
 
@@ -199,7 +206,9 @@ class Operate(_Step, frozen=True, kw_only=True, tag="operate"):
 
     - ``lead`` sends step-downs until ``server`` leads the stream, or its consumer ``consumer``. The leader changes at
       least once. If ``server`` has no running replica, any other server may take over.
-    - ``scale`` updates the stream's ``num_replicas`` to ``replicas``.
+    - ``scale`` updates the stream's ``num_replicas`` to ``replicas``. With ``is_combined``, the update in the step
+      before has asked for that number already.
+    - ``compare`` changes nothing. It waits until all replicas of the stream and its consumers report the same state.
     - ``remove peer`` sends STREAM.PEER.REMOVE, and ``move`` sends ACCOUNT.STREAM.MOVE as the system account. For those
       two, ``server`` is ``leader`` or ``follower``.
 
@@ -208,11 +217,12 @@ class Operate(_Step, frozen=True, kw_only=True, tag="operate"):
     """
 
     lane: str
-    action: Literal["lead", "scale", "remove peer", "move"]
+    action: Literal["lead", "scale", "remove peer", "move", "compare"]
     stream: str
     consumer: str = ""
     server: str = ""
     replicas: Annotated[int, msgspec.Meta(ge=1, le=len(SERVERS))] = len(SERVERS)
+    is_combined: bool = False
 
 
 @final
@@ -274,7 +284,8 @@ def describe_cluster_step(step: ClusterStep) -> str:
     group = f"consumer {step.consumer} of {stream}" if step.consumer else stream
     return {
         "lead": f"make {step.server} the leader of {group}",
-        "scale": f"scale {stream} to R{step.replicas}",
+        "scale": f"{'wait until the update has scaled' if step.is_combined else 'scale'} {stream} to R{step.replicas}",
+        "compare": f"read /jsz on each server, and compare the replicas of {stream} and its consumers",
         "remove peer": f"remove the {step.server} of {stream} from its peers",
         "move": f"move {stream} off the server of its {step.server}",
     }[step.action]

@@ -17,11 +17,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.conform.traces.play import play
+from refjs.conform.traces.replication import map_stream_config
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Request, Restart, Trace, encode
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.support.driver import EPOCH
-from sim.traces.adaptation import map_step_stream_config
 from tests.release.upgrades.contents import Contents, read_contents
 from tests.release.upgrades.servers import Files, Host
 from tests.release.upgrades.versions import Release, ReleaseFailedError, ServerLink
@@ -85,7 +85,7 @@ def _play_and_stop(
 
 def play_without_cleanup(link: ServerLink, trace: Trace, replicas: int) -> None:
     """Play ``trace`` with ``replicas`` replicas of each stream, and keep the streams."""
-    steps = [map_step_stream_config(step, lambda config: config | {"num_replicas": replicas}) for step in trace.steps]
+    steps = [map_stream_config(step, lambda config: config | {"num_replicas": replicas}) for step in trace.steps]
     steps.append(Restart(at=trace.end))
     restarts = [step for step in steps if isinstance(step, Restart)]
     with suppress(_TraceEndedError):

@@ -1,0 +1,1 @@
+"""Renews the corpus of traces that ``refjs conform`` plays."""
