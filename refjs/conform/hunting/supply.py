@@ -27,6 +27,8 @@ from refjs.core.types.profile import DEFAULT, Profile
 _WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
 _SETUP_BATCH: Final = 40
 """The number of traces with the same settings. There are many kinds, and a short hunt should reach several."""
+_REAL_TIME_MAX: Final = 9_000
+"""The longest trace, in ms, that is played on its schedule. All traces of a batch wait for the slowest one."""
 _CREATES_STREAM: Final = "$JS.API.STREAM.CREATE."
 
 
@@ -61,7 +63,8 @@ class Supply:
         if self._need is Need.NOTHING:
             return (self._rewrite(case, choices.draw_storage(self._chance)) for case in self._yield_plain_cases())
         if self._need is Need.TIME:
-            return (self._rewrite(case, self._draw_timers(case.trace)) for case in self._yield_plain_cases())
+            cases = (self._rewrite(case, self._draw_timers(case.trace)) for case in self._yield_plain_cases())
+            return filter(_is_quick, cases)
         return self._yield_cluster_cases() if self._need is Need.CLUSTER else self._yield_cases_with_restarts()
 
     def expect(self, trace: Trace, profile: Profile) -> Observations:
@@ -126,7 +129,9 @@ class Supply:
             if restart_or_timing_requirement(case.trace) is Need.NOTHING:
                 timers = self._chance.choice((Timers.LONG, Timers.LONG, Timers.LONG, Timers.SHORT))
             environment = choices.draw_storage(self._chance, must_persist=True)
-            yield self._rewrite(case, environment._replace(timers=timers, setup=setup, restarts=restarts))
+            rewritten = self._rewrite(case, environment._replace(timers=timers, setup=setup, restarts=restarts))
+            if _is_quick(rewritten):
+                yield rewritten
 
     def _yield_cases_with_setups(self) -> Iterator[Case]:
         """Yield batches with accounts, and batches whose store has other settings, in turn."""
@@ -159,6 +164,10 @@ class Supply:
             options: dict[str, bool] = {each: self._chance.choice((True, False)) for each in kills}
             cases = (self._draw_new_case({**options, Option.ACCOUNTS: True}) for _ in range(_SETUP_BATCH))
             yield [case for case in self._selection.strip_unselected_features(cases) if has_restarts(case.trace)]
+
+
+def _is_quick(case: Case) -> bool:
+    return case.trace.end <= _REAL_TIME_MAX
 
 
 def _creates_stream(trace: Trace) -> bool:

@@ -30,7 +30,8 @@ CHANGING: Final = f"{UNSETTLED}_state"
 """The same for a request whose response may show the stored messages before or after a timer or a source has acted."""
 _PAGES: Final = ("streams", "consumers")
 _PROGRESS: Final = ("mirror", "sources", "delivered", "ack_floor")
-_STATE: Final = (*_PROGRESS, "state", "num_ack_pending", "num_redelivered", "num_pending")
+_STATE: Final = (*_PROGRESS, "state", "num_ack_pending", "num_redelivered", "num_pending", "config", "created", "ts")
+"""nats-server may answer the first update of a consumer with an earlier configuration."""
 _INDEX: Final = re.compile(r"\[(\d+)\]")
 _FIELD: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(\w+)")
 """Matches a top-level field of a response, unless it shows which messages are stored or delivered."""
