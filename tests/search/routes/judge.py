@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import partial
+from functools import cache, partial
+from random import Random
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,7 +13,8 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, generate_trace
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare_observations
-from refjs.conform.traces.trace import Request, Restart, Subscribe, Trace
+from refjs.conform.traces.stored import read_corpus
+from refjs.conform.traces.trace import Connect, Request, Restart, Send, Step, Subscribe, Trace
 from refjs.testing.peer import RealServer
 from tests.search.judge import Judge, Verdict
 from tests.search.routes.client import Start, play_trace
@@ -28,8 +30,22 @@ _SAMPLE: Final = 8
 """One seed in this many asks the control even if only "no responders" is missing."""
 
 
+@cache
+def _read_plain_traces() -> list[Trace]:
+    """Return the random traces of the corpus that use only JetStream on one running server."""
+    traces = (case.trace for case in read_corpus() if not case.rules)
+    return [each for each in traces if not any(map(_uses_core_nats, each.steps))]
+
+
+def _uses_core_nats(step: Step) -> bool:
+    is_own_subscription = isinstance(step, Subscribe) and not step.subject.startswith(("$JS.", "p%.", "r%.", "b%."))
+    return is_own_subscription or isinstance(step, Connect | Send | Restart)
+
+
 def draw_trace(seed: int, number: int) -> Trace:
-    """Return a trace that uses only JetStream, and that neither restarts nor configures a server."""
+    """Return a trace of the corpus or a new one, in turns."""
+    if number % 2:
+        return Random(f"{seed}/{number}").choice(_read_plain_traces())
     return generate_trace(seed, number, {**ANY_SERVER, Option.JETSTREAM: True, Option.CORE: False}).trace
 
 
