@@ -14,6 +14,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
+from statistics import median_low
 from typing import Final, NamedTuple, final
 
 from refjs.conform.connections.link import Link, SocketLink, TargetError
@@ -66,8 +68,8 @@ _ACK_WAIT: Final = 28 * SECOND
 """How long an idle ephemeral consumer, an open batch and a delivery are certain to outlast their default timers."""
 _DUPLICATE_WINDOW: Final = 118 * SECOND
 """The same for a message ID. This is the only default timer that a trace for a cluster starts."""
-_SLOW: Final = 2 * SECOND
-"""A trace that has no timed steps finishes within this time, apart from its pauses, unless the server is busy."""
+_SLOW: Final = 80 * MILLISECOND
+"""If most steps of a play in lockstep take longer than this, the machine is busy. Some steps always wait."""
 _FEWEST: Final = 8
 _AT_A_TURN: Final = 3
 """The maximum number of traces to start in one iteration of the scheduler.
@@ -80,7 +82,7 @@ _DISTANT: Final = re.compile(r"1h|3600|never|@at 2(100|020)|29 2")
 """Matches the values of those headers whose timer fires at once or long after the trace."""
 _SHARING: Final = 100
 """The maximum number of traces that are played together, so that one server restart serves all of them."""
-_WAITING: Final = 2 * _SHARING
+_WAITING: Final = _SHARING
 """The maximum number of traces that wait for a batch with the same restarts."""
 _OVERTAKEN: Final = 6
 """The interval, in batches, at which the trace that has waited longest goes first."""
@@ -159,7 +161,7 @@ class Target(NamedTuple):
             return _WithUntimed(self, Interrupted(self))
         if need is Need.TIME:
             return _WithUntimed(self, InTime(self, self.at_first, max(_FEWEST, self.at_first // 2)))
-        return InSteps(self, InSteps.at_first, _FEWEST)
+        return InSteps(self, InSteps.at_first, InSteps.at_first // 2)
 
 
 def make_restarter(*servers: OwnedServer) -> Restarter:
@@ -326,7 +328,8 @@ class InSteps(_Concurrent):
     _latest: tuple[Trace, Observations] | None = None
 
     def _timing_shows_overload(self, recording: Recording) -> bool:
-        return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW + recording.paused
+        gaps = [later - earlier for earlier, later in pairwise(recording.times)]
+        return bool(gaps) and median_low(gaps) * MILLISECOND > _SLOW
 
     def _is_timing_telling(self, tried: _Try, deviation: TraceDeviation | None) -> bool:
         return tried.speed == FAST and deviation is None  # The other plays pause, or wait for a reply that never comes.

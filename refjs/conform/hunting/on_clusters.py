@@ -32,7 +32,7 @@ from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 SHARING: Final = 14
 """The number of traces that pass the same faults together."""
-_WITHOUT_FAULTS: Final = 20
+_WITHOUT_FAULTS: Final = 26
 """The number of traces that send steps at once on the cluster without faults."""
 _OPERATED_MAX: Final = 40
 """The limit that also counts the traces that wait for the servers of a stream to change."""

@@ -144,8 +144,10 @@ class Scheduler:
 
         A later trace is skipped if it uses everything that one of the crashing traces used.
         """
-        arrivals = count(1)  # Confirming and shrinking go before new traces, and their latest round goes first.
-        self._loop = Loop[_Play, _Outcome](self, rank=lambda play: (0 if play.speed == FAST else -next(arrivals),))
+        arrivals = count(2)  # Confirming and shrinking go before new traces, and their latest round goes first.
+        self._loop = Loop[_Play, _Outcome](
+            self, rank=lambda play: (-play.on_control if play.speed == FAST else -next(arrivals),)
+        )
 
     def run(
         self,
@@ -183,7 +185,7 @@ class Scheduler:
 
     def _play_control_after_difference(self, batch: Batch) -> _Plays:
         outcomes = yield [_Play(trace, FAST, on_control=False) for trace in batch.traces]
-        differing = [at for at, each in enumerate(outcomes) if each.deviation is not None]
+        differing = [at for at, each in enumerate(outcomes) if each.deviation and not each.deviation.inconclusive]
         self.awaiting_control += len(differing)
         played = yield [_Play(batch.traces[at], FAST, on_control=True) for at in differing]
         self.awaiting_control -= len(differing)
@@ -215,19 +217,20 @@ class Scheduler:
         """Return the traces that have started and not ended."""
         return list({id(play.trace): play.trace for play in self._playing.values()}.values())
 
-    def recover(self, comparison: Comparison, fatal: Trace | None) -> None:
+    def recover(self, comparison: Comparison, fatal: Trace | None, *, repeats: bool = False) -> None:
         """Continue with a new ``comparison`` after a server failure.
 
         If the trace that crashed the server is known, the other running traces are played again. If the crashing trace
-        is unknown, all running traces are dropped.
+        is unknown, all running traces are dropped, unless ``repeats`` is set.
         """
         self.close()  # Delete the streams of the running traces, which still exist if the server was only busy.
         self._comparison = comparison
-        if fatal is None:
-            self.abandoned += sum(not play.on_control for play in self._playing.values())
+        if fatal is None and not repeats:
+            self.abandoned += sum(not play.on_control or play.speed == FAST for play in self._playing.values())
             self._skipped = self._loop.list_running_keys()
         else:
-            self.skip_similar_to_crash(fatal)
+            if fatal is not None:
+                self.skip_similar_to_crash(fatal)
             self._skipped.clear()
             self._loop.requeue_running_cases()
         self._playing.clear()

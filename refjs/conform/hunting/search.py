@@ -37,20 +37,21 @@ from refjs.support.internal_error import InternalError
 
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
+_CONTROL_CRASHES: Final = 2
 _FAILED_STARTS: Final = 3
 """A search gives up sooner if none of its clusters has ever formed."""
 _RESERVE: Final = 0.2
 """The fraction of its time that a short search reserves for confirming and shrinking its last differences."""
 _RESERVE_SECONDS: Final = 60.0
-_CLUSTER_RESERVE_SECONDS: Final = 110.0
-"""The number of seconds that a search of medium length reserves instead."""
+_SLOW_RESERVE_SECONDS: Final = 120.0
+"""The number of seconds that a search of medium length reserves instead, with quick plays and with slow ones."""
 _RESERVE_IF_LONG: Final = 0.06
 """The fraction that a long search reserves. Shrinking a trace with restarts can take minutes."""
 _CRASH_SHARE: Final = 0.15
 _CRASH_SECONDS_MIN: Final = 90.0
 """Finding the cause of one crash may take this fraction of the search's time, or this many seconds if that is more."""
-_CLUSTER_CRASH_SECONDS_MIN: Final = 240.0
-_DEGRADED_AT_ONCE: Final = 8
+_CLUSTER_CRASH_SECONDS_MIN: Final = 150.0
+_DEGRADED_AT_ONCE: Final = 4
 """The number of rounds on degraded clusters that run at once. They mostly wait for timeouts."""
 _DEGRADED_RESERVE: Final = 0.4
 """The fraction of that search's time in which it only confirms differences. Each needs seven more rounds."""
@@ -166,7 +167,7 @@ def search(task: Search, out: Connection) -> None:
 
 def _choose_reserve(task: Search) -> float:
     """Return the number of seconds at the end of a search in which it starts no new trace."""
-    seconds = _CLUSTER_RESERVE_SECONDS if task.need is Need.CLUSTER else _RESERVE_SECONDS
+    seconds = _RESERVE_SECONDS if task.need is Need.NOTHING else _SLOW_RESERVE_SECONDS
     return min(_RESERVE * task.seconds, max(seconds, _RESERVE_IF_LONG * task.seconds))
 
 
@@ -188,7 +189,7 @@ class Searcher:
         self._causes = Causes()
         self._shrinker = CulpritShrinker(self._is_timed_out_or_orphaned)
         self._unsupported: list[frozenset[str]] = []
-        self._errors = 0
+        self._errors = self._control_crashes = 0
         self._done = Done(task.need, 0, (), 0, task.part)
         self._control: OwnedServer | None = None
 
@@ -270,19 +271,13 @@ class Searcher:
             self._shrinker.report_shrunk_traces()
             return self._is_timed_out_or_orphaned()
 
+        def play_cases() -> None:
+            scheduler.run(map(triage.play_confirm_and_shrink, cases), listen, self._has_used_cpu_share)
+            while (again := triage.take_undecided_cases()) and not listen():
+                scheduler.run(again, listen)
+
         try:
-            while not self._is_timed_out_or_orphaned() and self._errors < _ERRORS:
-                try:
-                    scheduler.run(map(triage.play_confirm_and_shrink, cases), listen, self._has_used_cpu_share)
-                    while (again := triage.take_undecided_cases()) and not listen():
-                        scheduler.run(again, listen)
-                    break
-                except TargetError as error:
-                    fatal = self._examine_failed_server(server, target, scheduler, error)
-                except Exception as error:  # noqa: BLE001 (only the running traces are lost)
-                    fatal = None
-                    self._send_error_to_parent(error)
-                scheduler.recover(target.comparison(task.need), fatal)
+            self._play_and_recover(play_cases, server, target, scheduler)
             scheduler.close()
         finally:
             counts = {"played": scheduler.played, "examined": triage.examined, "random": triage.random}
@@ -295,6 +290,22 @@ class Searcher:
             self._shrinker.close()
             if task.need is Need.CLUSTER:  # The comparison owns the servers.
                 scheduler.close()
+
+    def _play_and_recover(
+        self, play_cases: Callable[[], None], server: OwnedServer | None, target: Target, scheduler: Scheduler
+    ) -> None:
+        """Call ``play_cases`` until it returns, and continue after a crash of a server or an internal error."""
+        while not self._is_timed_out_or_orphaned() and self._errors < _ERRORS:
+            fatal, repeats = None, False
+            try:
+                play_cases()
+                break
+            except TargetError as error:
+                repeats = self._is_rare_crash_of_control(error)
+                fatal = None if repeats else self._examine_failed_server(server, target, scheduler, error)
+            except Exception as error:  # noqa: BLE001 (only the running traces are lost)
+                self._send_error_to_parent(error)
+            scheduler.recover(target.comparison(self._task.need), fatal, repeats=repeats)
 
     def _check_and_report_setup(self, server: OwnedServer | None, setup: Setup) -> bool:
         """Return whether the servers can have a set-up. If not, report that kind of set-up as not tried."""
@@ -313,6 +324,14 @@ class Searcher:
             return "They need --start."
         reasons = (setups.unsupported_setup_reason(each, setup) for each in filter(None, (server, self._control)))
         return next(filter(None, reasons), "")
+
+    def _is_rare_crash_of_control(self, error: TargetError) -> bool:
+        """Note a crash in the control's cluster. Finding its cause takes minutes, so that waits until it recurs."""
+        if not isinstance(error, ClusterCrashError) or not error.is_control:
+            return False
+        self._control_crashes += 1
+        self._report_unproven_crash(None, error.log, is_control=True)
+        return self._control_crashes <= _CONTROL_CRASHES
 
     def _examine_failed_server(
         self, server: OwnedServer | None, target: Target, scheduler: Scheduler, error: TargetError

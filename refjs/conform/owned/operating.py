@@ -179,7 +179,7 @@ class Operator:
                 return "A server did not answer JSZ."
             fields = list_differing_fields(responses, stream)
             problem = f"The replicas differ in {', '.join(fields)}." if fields else None
-            if problem is None or is_last or self._is_over.wait(gap := 3 * gap):
+            if problem is None or is_last or self._is_over.wait(gap := min(3 * gap, _CONVERGE_SECONDS / 3)):
                 break
         return problem
 

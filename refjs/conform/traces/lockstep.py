@@ -60,7 +60,6 @@ class Pace(Performer):
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
         self._starts = [*(step.at for step in trace.steps), ANY_TIME]
         self._timer_pauses = {index: pause + 8 * self._pause for index, pause in _list_timer_pauses(trace).items()}
-        self.player.recording.paused = sum(self._timer_pauses.values())
         self._expected = expected
         self._counts: dict[int, dict[str, int]] = {}
         """For the index of each step, how many messages the lanes that it affects have received by its end."""

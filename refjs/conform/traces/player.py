@@ -102,8 +102,6 @@ class Recording:
     prefix: str
     began: Nanos = 0
     late: Nanos = 0
-    paused: Nanos = 0
-    """How long a play in lockstep waits for timers in all."""
     server_names: dict[str, None] = field(default_factory=dict)
     """The server names that appeared in INFO messages.
 
