@@ -23,6 +23,7 @@ from refjs.core.cluster.cluster_view import GroupedClusterView
 from refjs.core.cluster.disks.full_disk import free_space_and_hand_over
 from refjs.core.cluster.disks.group_compaction import GroupCompaction
 from refjs.core.cluster.disks.storage_limits import StorageLimits
+from refjs.core.cluster.groups.commit_notices import CommitNotices
 from refjs.core.cluster.groups.group import Group
 from refjs.core.cluster.groups.logs import META, ClusterLogs
 from refjs.core.cluster.groups.membership_change import MembershipProgress, Stage, reshape
@@ -84,7 +85,6 @@ from refjs.core.engine.jobs import JobQueue, walk_values
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.process_info import ProcessInfo
 from refjs.core.engine.router import RouteTo
-from refjs.core.engine.timers import FAR
 from refjs.core.engine.turn import Turn
 from refjs.core.jetstream.api.metadata_requests import MetadataRequests
 from refjs.core.jetstream.consumers.pull_requests import NEXT
@@ -98,19 +98,17 @@ from refjs.core.types.message import Message
 from refjs.core.types.rng import Rng
 from refjs.core.types.rule_set import RuleSet
 from refjs.core.types.steps import Steps
-from refjs.core.types.units import MILLISECOND, ConnId, Nanos, ServerId
+from refjs.core.types.units import ConnId, Nanos, ServerId
 
 _NOT_FOR_LATER: Final = (b"$", b"_")
 """The first characters of the subjects of services and inboxes, whose messages are useless after a delay."""
-_COMMIT_NOTICE_DELAY: Final = 15 * MILLISECOND
-"""How long the followers of a stream may be unaware of a commit. In a busy stream, the next entry comes sooner."""
 
 
 @final
 class Node:
     """A clustered broker, which extends ``Broker``'s interface with messages from and to other servers."""
 
-    def __init__(  # noqa: PLR0913, PLR0915 - one argument per injected dependency
+    def __init__(  # noqa: PLR0913 - one argument per injected dependency
         self,
         options: BrokerOptions,
         cluster: ClusterOptions,
@@ -157,7 +155,6 @@ class Node:
         self._interest = self._watch_interest(others, rng.next64(), now)
         self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing, self._cluster_view.consumer_lists)
         self._handovers = self._create_handovers()
-        self._pulls = self._handovers.pulls
         self._peer_receipts = PeerReceipts(self.broker.engine, self._roster)
         self._peer_outputs = PeerOutputs(self.broker.engine.outputs, self._roster)
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
@@ -174,9 +171,7 @@ class Node:
         self._on_members_final: list[GroupMembersFinal] = []
         self._lagging: list[Group] = []
         """The Raft groups that have more committed entries than one call to ``step`` can apply."""
-        self._unannounced: dict[Group, None] = {}
-        """The groups whose followers get the commit index at ``_announce_at``, in one write for each route."""
-        self._announce_at: Nanos = FAR
+        self._commit_notices = CommitNotices()
 
     def _create_handovers(self) -> Handovers:
         return Handovers(
@@ -240,7 +235,7 @@ class Node:
             if self._accounts.backpressure.remote:
                 self._accounts.backpressure.check_routed_message(routed)
             if routed.message.reply and routed.message.target.startswith(NEXT):
-                self._pulls.track_routed_pull_request(routed, now)
+                self._handovers.pulls.track_routed_pull_request(routed, now)
 
     def end(self) -> None:
         """Release most of the node's memory without waiting for garbage collection. Do not call ``step`` afterwards."""
@@ -259,7 +254,7 @@ class Node:
         """
         if self._logs.touched:
             return self._logs.now
-        of_peers = min(self._interest.heartbeat_at, self._roster.send_at, self._announce_at)
+        of_peers = min(self._interest.heartbeat_at, self._roster.send_at, self._commit_notices.due)
         of_timers = min(self.broker.engine.timers.earliest_deadline(), self._logs.timers.earliest_deadline())
         return min(of_peers, of_timers)
 
@@ -395,8 +390,8 @@ class Node:
 
     def _receive_routed_message(self, routed: RouteTo) -> None:
         account = self.broker.accounts.get(routed.account)
-        if self._pulls.inboxes:
-            self._pulls.track_delivery_or_status(routed)
+        if self._handovers.pulls.inboxes:
+            self._handovers.pulls.track_delivery_or_status(routed)
         if self._interest.has_silent and _is_api_request(routed.message) and self._interest.is_silent(routed.sender):
             return  # The client may have repeated the request through another server long ago (CLU-RD-006).
         if account is not None and routed.traced is None:
@@ -475,8 +470,8 @@ class Node:
 
     def _finish_event_processing(self, effects: list[NodeEffect], now: Nanos) -> None:
         """Do all work that the event has caused, including the steps of handovers."""
-        if now >= self._announce_at:
-            self._announce_commits()
+        if now >= self._commit_notices.due:
+            self._commit_notices.send_notices()
         self._run_until_idle(effects)
         if self._logs.is_removed:
             self._stop_jetstream_after_removal()
@@ -552,23 +547,11 @@ class Node:
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():
             group.schedule_processing()  # the applied entries may allow the membership change to continue
-        self._plan_commit_notice(group)
+        self._commit_notices.plan_notice(group, self._logs.now)
         led_before = group.led_since
         self._logs.refresh_group_timer_and_state(group)
         if group.name == META:
             self._follow_up_metadata(group, has_led=led_before > 0)
-
-    def _plan_commit_notice(self, group: Group) -> None:
-        if group.raft.owes_commit_notice():
-            if not self._unannounced:
-                self._announce_at = self._logs.now + _COMMIT_NOTICE_DELAY
-            self._unannounced[group] = None
-
-    def _announce_commits(self) -> None:
-        groups, self._unannounced, self._announce_at = self._unannounced, {}, FAR
-        for group in groups:
-            if not group.dropped and group.raft.announce_commit():
-                group.schedule_processing()
 
     def _follow_up_metadata(self, meta: Group, *, has_led: bool) -> None:
         """React to the metadata that has just been applied, and to a change of the meta leader."""
@@ -640,7 +623,7 @@ class Node:
     def _run_periodic_checks(self) -> Steps[None]:
         """Report on the streams, and run each recovery policy in the order documented in ``cluster.recovery``."""
         yield from self._accounts.report_streams()
-        yield from self._pulls.drop_stale_requests()
+        yield from self._handovers.pulls.drop_stale_requests()
         jetstream, logs = self.broker.jetstream, self._logs
         if jetstream is None:
             return

@@ -169,7 +169,7 @@ def test_finished_pull_requests_are_not_resent_to_a_new_leader() -> None:
     pull(net, client, batch=3, expires=5 * MILLISECOND)
     pull(net, client, batch=1, max_bytes=1000)
     publish(net, client, 1)
-    assert not net.nodes[client.server]._pulls.inboxes
+    assert not net.nodes[client.server]._handovers.pulls.inboxes
     kill_leader(net, client)
     publish(net, client, 1)
     assert count_deliveries(client) == 1
