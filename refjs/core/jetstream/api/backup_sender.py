@@ -46,6 +46,7 @@ class BackupSender(Worker):
         self._label = f"'{host.account.name} > {host.name}'"
         self._client = client
         self._started = engine.now
+        self._host = host
         self._store = host.replica.stream.store
         self._size = self._store.bytes
         self._target: Subject = request.deliver_subject.encode()
@@ -112,6 +113,9 @@ class BackupSender(Worker):
     def _send_chunks(self) -> None:
         if self._store.is_gone:
             self._end_with_status("500 stream deleted")
+            return
+        if self._store is not self._host.replica.stream.store:  # A failed read of the old one would blame the new one.
+            self._end_with_status("500 the replica was replaced during the backup")
             return
         if self._pause.is_on:
             self._engine.timers.set_for_next_turn(self._timer)
