@@ -25,7 +25,7 @@ _MAX_AGE_SECONDS = 5
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_first_reads_after_a_restart_find_no_expired_message(kind: Kind) -> None:
-    """Every kind of read, and ``/jsz``, shows an empty stream, although it took many steps."""
+    """Every kind of read, and then ``/jsz``, shows an empty stream, although it took many steps."""
     (http_port,) = free_ports(1)
     with kind("-m", str(http_port)) as server:
         with closing(Session(server.port)) as client:
@@ -50,9 +50,9 @@ def test_first_reads_after_a_restart_find_no_expired_message(kind: Kind) -> None
         }
         with closing(Session(server.port, inbox=b"R")) as client:
             client.write(b"".join(wire.pub(b"$JS.API." + subject, body, b"R.1") for subject, body in reads.items()))
+            responses = [each.body for each in client.take(len(reads), 30)]
             with urlopen(f"http://127.0.0.1:{http_port}/jsz", timeout=30) as page:
                 assert json.load(page)["messages"] == 0
-            responses = [each.body for each in client.take(len(reads), 30)]
 
     empty = rb'NATS/1.0 404|"code":404|"messages":0,|"storage":0,'
     assert [bool(re.search(empty, each)) for each in responses] == [True] * len(reads), responses
