@@ -22,6 +22,8 @@ from refjs.conform.running.leftovers import send_requests
 from refjs.conform.running.shared_server import SUITE_SUBJECTS
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
+from refjs.conform.traces.stored import read_corpus
+from refjs.conform.traces.trace import encode, has_restarts
 from refjs.core.subject.grammar import matches
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.peer import RefjsServer
@@ -73,6 +75,9 @@ def test_every_message_of_the_tests_is_on_a_subject_of_the_suite() -> None:
     for number in range(30):
         trace = random_trace(1, number, ANY_SERVER)
         play(cast("Link", _WatchedLink(subjects, PREFIX)), [trace], [PREFIX])
+    for case in read_corpus():  # The server publishes below the prefixes of an external source.
+        if '"external":{"' in encode(case.trace) and not has_restarts(case.trace):
+            play(cast("Link", _WatchedLink(subjects, PREFIX)), [case.trace], [PREFIX])
 
     assert {"%.a", "$KV.%.k", "$JS.EVENT.ADVISORY.API"} <= subjects
     outside = [each for each in subjects if not any(matches(own.encode(), each.encode()) for own in SUITE_SUBJECTS)]

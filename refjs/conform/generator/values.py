@@ -31,6 +31,8 @@ _ODD_TAILS: Final = ("a>", "ab", "*x", "x.a>", "é")
 """Valid ends of a subject that resemble wildcards or other subjects."""
 _ODD_DESTINATIONS: Final = ("$JS.API.STREAM.INFO.%S", "$JS.ACK.%S", "r%.a\r\nb", "r%.a b", "r%.*", "%.a", "")
 _ODD_TEXTS: Final = ("", " ", "a b", "a.b", "*", ">", "a/b", "é", "a" * 256)
+_PREFIXES: Final = ("api", "deliver")
+"""The fields of an external source. The server publishes below them, which must not reach the streams of its user."""
 _SHORT_MS: Final = (110, 170, 260, 410)
 _RECORD: Final = (16, 30)
 """The bytes that a stream in memory and a stream in files count besides the subject and the payload."""
@@ -218,6 +220,7 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
     "subject_transforms": lambda draft: [draw_subject_transform(draft) for _ in range(draft.pick(1, 1, 2))],
     "republish": lambda draft: {**draw_subject_transform(draft, "r%"), "headers_only": draft.happens(0.3)},
     "subject_delete_marker_ttl": lambda draft: SECOND if draft.is_timed and draft.happens(0.7) else HOUR,
+    **dict.fromkeys(_PREFIXES, _make_random_chooser("d%", "e%")),
     "compression": _make_random_chooser("s2", "s2", "none"),
     "metadata": _make_random_chooser({"k": "v"}, {"k": "w", "l": ""}, {"_nats.ver": "x"}),
     "pause_until": _draw_deadline,
@@ -278,7 +281,7 @@ def draw_boundary(draft: Draft, name: str, kind: Kind) -> Json:
     elif isinstance(kind, fields.Word):
         choices += ["", "unknown", draft.pick(*kind.words).upper()]
     elif isinstance(kind, fields.Text):
-        choices += _ODD_TEXTS
+        choices += [each and f"e%{each}" for each in _ODD_TEXTS] if name in _PREFIXES else _ODD_TEXTS
     elif isinstance(kind, fields.Time):
         choices += ["", "0001-01-01T00:00:00Z", "2020-01-01T01:00:00+01:00"]
     else:
