@@ -86,6 +86,16 @@ def read_everything(draft: Draft) -> None:
         wait_for_copies(draft)
 
 
+def repeat_creates(draft: Draft) -> None:
+    """Create each stream and its first consumer again with the same settings, as an application does at its start."""
+    for name in visit_streams(draft):
+        if draft.config:
+            draft.ask(f"STREAM.CREATE.{name}", draft.config, UNSETTLED)
+        for consumer in _list_consumers(draft)[:1]:
+            body: Object = {"stream_name": name, "config": draft.configs[draft.account, f"{name}.{consumer}"]}
+            draft.ask(f"CONSUMER.CREATE.{name}.{consumer}", body, CHANGING)
+
+
 def _repeat_message_ids(draft: Draft) -> None:
     """Publish with IDs that the trace has used, or with a new one that a later call repeats."""
     if not draft.config.get("subjects"):

@@ -159,6 +159,7 @@ class _Rewriting:
         if self._has_own_timers and not draft.is_timed:  # In lockstep, such a timer could fire during the ending.
             ending.read_state(draft)
             return
+        ending.repeat_creates(draft)
         ending.read_everything(draft)
         if draft.is_timed:
             for _ in range(2):
