@@ -31,7 +31,8 @@ def _visit(server: ServerProcess, page: Path, home: Path) -> list[str]:
         assert stream.readline() == b"PONG\r\n"
         with browser(home) as visitor:
             visitor.visit(f"{page.as_uri()}?server=ws://127.0.0.1:{port[1]}")
-            size = int(stream.readline().split()[-1])
+            # A server sends its first PING after two seconds, which a browser on a busy machine can take to start.
+            size = int(next(line for line in stream if line != b"PING\r\n").split()[-1])
             return stream.read(size).decode().splitlines()
 
 
