@@ -131,6 +131,7 @@ def test_every_replica_drops_the_removed_messages() -> None:
 
 
 @pytest.mark.req("STR-RST-003")
+@pytest.mark.skipif(not message_index.__file__.endswith(".py"), reason="A compiled core calls no patched function.")
 def test_restore_of_many_subjects_reads_each_index_page_about_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The cache of index pages grows if the previous message on a subject is far back, and shrinks afterwards."""
     reads: list[bytes] = []
