@@ -23,8 +23,7 @@ from refjs.core.cluster.cluster_view import GroupedClusterView
 from refjs.core.cluster.disks.full_disk import free_space_and_hand_over
 from refjs.core.cluster.disks.group_compaction import GroupCompaction
 from refjs.core.cluster.disks.storage_limits import StorageLimits
-from refjs.core.cluster.groups.commit_notices import CommitNotices
-from refjs.core.cluster.groups.group import Group
+from refjs.core.cluster.groups.group import CommitNotices, Group
 from refjs.core.cluster.groups.logs import META, ClusterLogs
 from refjs.core.cluster.groups.membership_change import MembershipProgress, Stage, reshape
 from refjs.core.cluster.groups.replica_work import Topic

@@ -15,7 +15,7 @@ from refjs.core.cluster.groups.membership_change import CAUGHT_UP, MembershipPro
 from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.groups.replica_work import ReplicaWork
-from refjs.core.engine.timers import Timer
+from refjs.core.engine.timers import FAR, Timer
 from refjs.core.raft.durable_state import NO_PAST, NOBODY
 from refjs.core.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot
 from refjs.core.raft.node import Raft
@@ -27,8 +27,10 @@ from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
 from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps
-from refjs.core.types.units import Nanos, Seq, ServerId
+from refjs.core.types.units import MILLISECOND, Nanos, Seq, ServerId
 
+_NOTICE_DELAY: Final = 15 * MILLISECOND
+"""How long the followers of a stream may be unaware of a commit. In a busy stream, the next entry comes sooner."""
 _LARGE: Final = 64 << 20
 """The size in bytes at which a Raft log is considered for compaction, regardless of its number of entries."""
 _JOURNAL_MAX: Final = 4096
@@ -496,3 +498,26 @@ def _term_start_indexes(entries: list[Entry]) -> list[tuple[int, int]]:
         return [(entries[0].index, entries[0].term)]
     firsts = {entry.term: entry.index for entry in reversed(entries)}
     return [(index, term) for term, index in firsts.items()]
+
+
+@final
+class CommitNotices:
+    """The groups whose followers get the commit index at the time ``due``, in one write for each route."""
+
+    def __init__(self) -> None:
+        self._groups: dict[Group, None] = {}
+        self.due: Nanos = FAR
+
+    def plan_notice(self, group: Group, now: Nanos) -> None:
+        """Remember a group if this server leads it, and a follower does not know of the latest commit."""
+        if group.raft.owes_commit_notice():
+            if not self._groups:
+                self.due = now + _NOTICE_DELAY
+            self._groups[group] = None
+
+    def send_notices(self) -> None:
+        """Send the planned notices that are still needed."""
+        groups, self._groups, self.due = self._groups, {}, FAR
+        for group in groups:
+            if not group.dropped and group.raft.announce_commit():
+                group.schedule_processing()
