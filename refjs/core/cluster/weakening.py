@@ -176,7 +176,7 @@ class Weakening:
                 peer.heard = now if has_resumed or self.is_paused(name) else peer.heard
             self._keep_silent_servers_online(node, now)
         effects = self._step_node(node, event, now)
-        if node._handovers._paused_until and (node._handovers.input._waiting or node._pulls.orphans):
+        if node._handovers._paused_until and (node._handovers.input._waiting or node._handovers.pulls.orphans):
             self._record_use_and_check_disabled(Guarantee.SEAMLESS_STEP_DOWN)
         meta_index, self._meta_index = self._meta_index, node.group(META).raft.state.applied
         if meta_index != self._meta_index or _may_need_stream_rescan(event, effects):
