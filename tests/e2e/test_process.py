@@ -220,7 +220,9 @@ def test_monitoring_port_serves_healthz_varz_and_jsz(kind: Kind) -> None:
     """With -m, the server answers probes over HTTP, and returns 404 for an unknown path."""
     with kind("-m", "-1") as server:
         with socket.create_connection((server.host, server.port)) as client:
-            client.recv(5)
+            client.sendall(b'CONNECT {"verbose":false}\r\nPING\r\n')
+            with client.makefile("rb") as lines:
+                assert b"PONG\r\n" in lines  # nats-server sends INFO before it counts the connection.
             assert fetch(f"{server.monitor_url}/healthz") == (200, b'{"status":"ok"}')
             varz = json.loads(fetch(f"{server.monitor_url}/varz")[1])
             assert (varz["version"][:5], varz["port"], varz["connections"]) == ("2.15.", server.port, 1)

@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected
+from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, connected
+from tests.support.waiting import until
 
 HUB = 'server_name: hub\nhttp: "127.0.0.1:-1"\nleafnodes: {listen: "127.0.0.1:-1", compression: off}'
 LEAF = 'server_name: leaf\nhttp: "127.0.0.1:-1"\nleafnodes: {remotes: [{url: "nats-leaf://127.0.0.1:PORT"}]}'
@@ -28,13 +29,19 @@ def page(side: Side, name: str) -> dict[str, Any]:
     return read
 
 
+def has_remote_interest(side: Side, subject: str) -> bool:
+    """Return whether the other end of the leaf node connection has announced a subscription to ``subject``."""
+    return any(subject in link.get("subscriptions_list", ()) for link in page(side, "leafz?subs=1")["leafs"])
+
+
 async def talk(hub: Side, leaf: Side) -> None:
-    """Send one request in each direction."""
+    """Send exactly one request in each direction. A request that had to be repeated would change the counters."""
     async with connected(hub) as above, connected(leaf) as below:
         await answer(above, "svc.hub", b"yes")
         await answer(below, "svc.leaf", b"yes")
-        await asked(below, "svc.hub", b"x")
-        await asked(above, "svc.leaf", b"x")
+        until(lambda: has_remote_interest(leaf, "svc.hub") and has_remote_interest(hub, "svc.leaf"), seconds=SECONDS)
+        await below.request("svc.hub", b"x", timeout=SECONDS, headers={"Asked": "yes"})
+        await above.request("svc.leaf", b"x", timeout=SECONDS, headers={"Asked": "yes"})
 
 
 def looked_at(kind: Kind) -> list[object]:
