@@ -12,7 +12,7 @@ env:
 jobs:
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    timeout-minutes: 60
     steps:
       - name: Check out the pull request, merged into its base
         uses: actions/checkout@v6

@@ -223,6 +223,18 @@ def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.Mo
     assert str(sent[0]) == "refjs had an internal error while searching with restarts (KeyError: '9')."
 
 
+@pytest.mark.parametrize(("overtime", "turns"), [(0.0, []), (60.0, [([], False)])])
+def test_search_in_overtime_continues_its_tasks_and_starts_no_new_trace(
+    monkeypatch: pytest.MonkeyPatch, overtime: float, turns: list[object]
+) -> None:
+    """The budget has ended before the search begins."""
+    seen: list[object] = []
+    monkeypatch.setattr(Scheduler, "run", lambda _, tasks, is_over, *_rest: seen.append((list(tasks), is_over())))
+    task = Search(Need.RESTARTS, "nats://127.0.0.1:1", "", DEFAULT.release, 1, -1.0, overtime=overtime)
+    Searcher(task, lambda _: None).run()
+    assert seen == turns
+
+
 def test_a_trace_may_lose_its_connection_while_it_waits_for_a_restart() -> None:
     """The other traces of the batch continue."""
     inner = BrokerLink(new_broker())

@@ -76,7 +76,10 @@ def add_parser(subparsers: SubParsers) -> None:
     add_start_and_control_flags(server)
     vocabulary.add_release_option(server, RELEASE_HELP)
     search = parser.add_argument_group("the search")
-    vocabulary.add_budget_option(search, f"at most {MAX_HOURS}h (default: 10m)", default=600.0, most_hours=MAX_HOURS)
+    budget = (
+        f"at most {MAX_HOURS}h (default: 10m); with --control, deciding the last differences can take as long again"
+    )
+    vocabulary.add_budget_option(search, budget, default=600.0, most_hours=MAX_HOURS)
     seed = make_count_parser(MAX_SEED, least=-MAX_SEED)
     vocabulary.add_seed_option(search, "the seed for random traces", default=1, parse=seed)
     search.add_argument("--random-only", action="store_true", help="play only traces, and no vectors")

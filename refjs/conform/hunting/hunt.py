@@ -69,6 +69,7 @@ _REPRODUCING_SHARE: Final = 0.08
 _REPRODUCING_MAX: Final = 45.0
 """The share of the budget that is kept for the reproductions, and its maximum in seconds."""
 _VECTORS_AT_ONCE: Final = 200
+_POLL_SECONDS: Final = 1.0
 
 
 @final
@@ -122,6 +123,8 @@ class Hunt:
     _selection: Selection = field(default_factory=Selection)
     _processes: Processes = field(default_factory=Processes)
     _is_stopping: bool = False
+    _overtime: float = 0.0
+    """How long a gate without findings may exceed its budget. One undecided difference would deny it a pass."""
     _began: float = field(default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
@@ -137,6 +140,7 @@ class Hunt:
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
         self.results.deadline = self._began + seconds
+        self._overtime = seconds if self.control else 0
         entries, decided = self._detect_levels_and_select_vectors()
         entries = [] if self.random_only else entries
         operated = Operated(self.url, self.command, self.release, entries if self.command else ())
@@ -209,7 +213,11 @@ class Hunt:
         while len(operated) and time.monotonic() < end:
             self._run_restart_vector_batch(operated)
             self._receive_search_messages(0)
-        self._receive_search_messages(end + GRACE_SECONDS)
+        if not self._overtime:
+            self._receive_search_messages(end + GRACE_SECONDS)
+            return
+        while self._running and time.monotonic() < end + (0 if self.deviations else self._overtime + GRACE_SECONDS):
+            self._receive_search_messages(time.monotonic() + _POLL_SECONDS)
 
     def _search_sequentially(self, operated: Operated, end: float) -> None:
         """Run the searches one after another, because the start command can run only one server at a time."""
@@ -297,7 +305,7 @@ class Hunt:
         task = Search(
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict
         )
-        return task._replace(cores=cores, control=self.control)
+        return task._replace(cores=cores, control=self.control, overtime=self._overtime)
 
     def _start_cluster_searches(self, end: float) -> None:
         """Start the searches on clusters, or say why they do not run."""

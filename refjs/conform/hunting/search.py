@@ -81,6 +81,8 @@ class Search(NamedTuple):
     """The share of a core above which the search starts no new traces."""
     control: str = ""
     """The command that starts the control, or an empty string if the server is compared with refjs."""
+    overtime: float = 0.0
+    """The seconds after ``seconds`` in which the search still decides its differences, unless the parent stops it."""
 
 
 class Caught(NamedTuple):
@@ -215,8 +217,12 @@ class Searcher:
             done = self._done._replace(explains=tuple(cause.explains for cause in causes), unexamined=causes.unexamined)
             self._send(done._replace(passed=frozenset(causes.passed), cpu_seconds=time.process_time()))
 
-    def _is_timed_out_or_orphaned(self, reserve: float = 0.0) -> bool:
-        return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent
+    def _is_timed_out_or_orphaned(self) -> bool:
+        end = self._began + self._task.seconds + self._task.overtime
+        return time.monotonic() > end or os.getppid() != self._parent
+
+    def _wants_new_traces(self, reserve: float) -> bool:
+        return time.monotonic() <= self._began + self._task.seconds - reserve and not self._is_timed_out_or_orphaned()
 
     def _has_used_cpu_share(self) -> bool:
         allowed = self._task.cores * (time.monotonic() - self._began) + _HEAD_START
@@ -239,7 +245,7 @@ class Searcher:
         try:
             rounds.run(
                 _DEGRADED_AT_ONCE if task.cores >= 1 else 1,
-                lambda: not self._is_timed_out_or_orphaned(_DEGRADED_RESERVE * task.seconds),
+                partial(self._wants_new_traces, _DEGRADED_RESERVE * task.seconds),
                 self._is_timed_out_or_orphaned,
             )
         finally:
@@ -258,7 +264,7 @@ class Searcher:
         scheduler = target.make_scheduler(task.need)
         triage = Triage(scheduler, self._causes, self._send_deviation_to_parent)
         reserve = _choose_reserve(task)
-        cases = takewhile(lambda _: not self._is_timed_out_or_orphaned(reserve), drawn)
+        cases = takewhile(lambda _: self._wants_new_traces(reserve), drawn)
 
         def listen() -> bool:
             """Take in what the other searches have found, and return whether the time is up."""
