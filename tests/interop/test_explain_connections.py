@@ -30,6 +30,7 @@ USERS = "authorization { users: [{user: a, password: hunter2}, {nkey: %s}] }\n"
 CASES: dict[str, tuple[dict[str, str], dict[str, str], str]] = {
     "env": ({"url": "{plain}", "user": "a", "password": "env://SECRET"}, {"SECRET": "hunter2"}, ""),
     "file": ({"url": "{plain}", "user": "a", "password": "file://{home}/password"}, {}, ""),
+    "file variable": ({"url": "{plain}", "user": "a", "password": "file://$DIR/password"}, {"DIR": "{home}"}, ""),
     "op": ({"url": "{plain}", "user": "a", "password": "op://vault/nats/password"}, {}, ""),
     "data": ({"url": "{plain}", "nkey": "data:;base64,{seed64}"}, {}, ""),
     "nsc creds": ({"url": "{operator}", "creds": "nsc://op/acc/user"}, {}, ""),

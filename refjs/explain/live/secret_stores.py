@@ -17,6 +17,7 @@ from refjs.support.input_files import read_input_file
 _REFERENCE: Final = re.compile(
     r"(?P<scheme>env|file|op|nsc)://(?P<place>.*)|data:(?P<header>[^,]*),?(?P<data>.*)", re.IGNORECASE | re.DOTALL
 )
+_VARIABLE: Final = re.compile(r"\$(?:\{([^}\0=]+)\}|(\w+))", re.ASCII)
 _FILE_MAX: Final = 1 << 20
 _PROGRAM_SECONDS: Final = 120
 """A secret store may ask its user to unlock it."""
@@ -25,9 +26,9 @@ _PROGRAM_SECONDS: Final = 120
 def is_public_reference(value: str) -> bool:
     """Return whether a value only says where a secret is kept, in a way that holds in any directory."""
     found = _REFERENCE.fullmatch(value)
-    return bool(
-        found and found["scheme"] and (found["scheme"].lower() != "file" or found["place"].startswith(("/", "~")))
-    )
+    if not found or not found["scheme"]:
+        return False
+    return found["scheme"].lower() != "file" or expand_variables(found["place"]).startswith(("/", "~"))
 
 
 def find_path(value: str, setting: str) -> str:
@@ -35,7 +36,13 @@ def find_path(value: str, setting: str) -> str:
     found = _REFERENCE.fullmatch(value)
     if found and (found["scheme"] or "").lower() != "file":
         raise TargetError(f"The setting `{setting}` must name a file.")
-    return os.path.expanduser(found["place"] if found else value)  # noqa: PTH111 - ``Path`` raises for an unknown user
+    path = expand_variables(found["place"]) if found else value
+    return os.path.expanduser(path)  # noqa: PTH111 - ``Path`` raises for an unknown user
+
+
+def expand_variables(path: str) -> str:
+    """Replace ``$NAME`` and ``${NAME}`` as the ``nats`` command does, for which an unset variable is empty."""
+    return _VARIABLE.sub(lambda found: os.environ.get(found[1] or found[2], ""), path)
 
 
 def read_secret(value: str, setting: str) -> str:
