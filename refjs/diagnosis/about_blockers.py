@@ -11,11 +11,12 @@ therefore depends on how long the consumer has made no progress.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, final
 
 from refjs.core.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
 from refjs.core.types.units import SECOND, Nanos, Seq
+from refjs.diagnosis import fixes
 from refjs.diagnosis.causes import Severity
 from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
 from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
@@ -26,6 +27,24 @@ PATIENCE: Final = 30 * SECOND
 """A busy consumer often waits for a moment. Waiting is a problem only after this time."""
 _LOOP_DELIVERIES: Final = 10
 """A consumer is in a loop if its unacknowledged messages average this many deliveries."""
+_SOON_DELETED: Final = 600 * SECOND
+"""Client libraries leave an ephemeral consumer behind, with an ``inactive_threshold`` of up to a few minutes."""
+_STANDSTILL_CAUSES: Final = (
+    *("nak", "redelivered", "max_ack_pending", "no_subscriber", "flow_control", "pinned", "overflow", "rate_limit"),
+    *("replay_delay", "no_pull_request"),
+)
+"""The conditions that are normal for a while, in the order in which they get the blame for a standstill."""
+_BACKLOG_MIN: Final = 256 << 10
+"""A socket's own buffers take at least this many bytes, so fewer cannot make a slow consumer."""
+
+
+def _find_patience(consumer: ConsumerFacts) -> Nanos:
+    return max(PATIENCE, consumer.longest_ack_wait) if consumer.num_ack_pending else PATIENCE
+
+
+def has_stood_still(consumer: ConsumerFacts) -> bool:
+    """Return whether a consumer has waiting messages, and has not advanced for longer than a client may work."""
+    return consumer.has_waiting_messages and consumer.seen_at - consumer.advanced_at > _find_patience(consumer)
 
 
 @final
@@ -87,6 +106,63 @@ class Blockers:
         clause = f", delivered {describe_duration(age)} ago"
         return f"{clause} to `{client}`" if client else clause
 
+    def report_standstill(self, found: list[Decision]) -> list[Decision]:
+        """Return the findings, with a problem among them unless the consumer advances or no message has waited long."""
+        consumer, causes = self._consumer, [each.cause for each in found]
+        is_abandoned = not (self._config.durable_name or consumer.has_reader)
+        if (
+            any(each.severity for each in found)
+            or not has_stood_still(consumer)
+            or (is_abandoned and self._config.inactive_threshold <= _SOON_DELETED)
+            or ("leader_changed" in causes and consumer.advanced_at >= consumer.leader_changed_at)
+            or self._has_recent_in_progress_ack()
+            or self._may_next_message_be_newer_than(
+                consumer.seen_at - _find_patience(consumer), is_unacked=not consumer.num_pending
+            )
+        ):
+            return found
+        seen = (
+            f"Messages wait, and it has not advanced for {describe_duration(consumer.seen_at - consumer.advanced_at)}."
+        )
+        if (index := next((causes.index(each) for each in _STANDSTILL_CAUSES if each in causes), None)) is not None:
+            blamed = replace(found[index], level=Severity.WARNING, evidence=f"{found[index].evidence} {seen}".strip())
+            return [*found[:index], blamed, *found[index + 1 :]]
+        said = f"Consumer {self._name} does not advance."
+        change = "Check that its clients ask for messages and acknowledge them. --watch shows what they send."
+        return [*found, Decision("consumer_stalled", said, "CON-DLV-001", change, evidence=seen)]
+
+    def explain_oversized_delivery(self) -> list[Decision]:
+        """Return the finding that the consumer sent a client more than the server buffers for one connection."""
+        consumer, contents, target = self._consumer, self._stream.contents, self._config.deliver_subject
+        size = contents.size // max(contents.messages, 1)
+        if (unacked := consumer.num_ack_pending * size) < _BACKLOG_MIN:
+            return []
+        # While the messages remain unacknowledged, each redelivery can close another connection.
+        since = max(consumer.created, min(consumer.delivered_at, consumer.seen_at - consumer.ack_wait) - SECOND)
+        clients = [
+            each
+            for each in self._facts.list_slow_clients()
+            if each.closed_at >= since and 2 * unacked >= each.backlog and (not target or target in each.subjects)
+        ]
+        if not clients or (self._is_max_ack_pending_reached() and consumer.acked_at > consumer.seen_at - SECOND):
+            return []
+        slow = max(clients, key=lambda each: each.closed_at)
+        said = (
+            f"Consumer {self._name} delivers more bytes at once than the server buffers for a connection "
+            "(`max_pending`), so the server disconnects the client before it has read them."
+        )
+        change = "Ask for fewer bytes: set `max_bytes` in the pull request, or use a smaller batch."
+        change = "Use flow control." if target else change
+        seen = (
+            f"The server closed `{slow.client}` as a slow consumer, and "
+            f"{format_count(consumer.num_ack_pending, 'message')} of about {size:,} bytes have no ack."
+        )
+        change += " A lower `max_ack_pending` limits every client."
+        found = Decision("delivery_too_large", said, "PRO-LIV-002", change, client=slow.client)
+        limit = max(min(slow.backlog, unacked) // 4 // size, 1)
+        found.command, found.caution = fixes.limit_delivery(self._facts, self._stream, consumer, limit)
+        return [found.mark_as_inferred(seen)]
+
     # -- max_ack_pending --------------------------------------------------------------------------------------------
 
     def _explain_max_ack_pending(self) -> list[Decision]:
@@ -117,6 +193,8 @@ class Blockers:
             return "No client that was connected at the last delivery is still connected."
         if consumer.idle_for <= PATIENCE or self._has_recent_in_progress_ack() or (clients and not clients.closed):
             return ""
+        if clients is not None and consumer.has_reader:
+            return "A client that was connected at the last delivery has left, and another one waits for messages."
         return "" if consumer.has_reader else "No client asks for messages, so the one that holds them may have left."
 
     def _is_max_ack_pending_reached(self) -> bool:
@@ -207,13 +285,19 @@ class Blockers:
             or self._may_next_message_be_newer_than(consumer.seen_at - patience)
         )
 
-    def _may_next_message_be_newer_than(self, since: Nanos) -> bool:
-        """Return whether the next message was stored at ``since`` or later, or may have been."""
-        if self._stream.contents.last_at < since:
+    def _may_next_message_be_newer_than(self, since: Nanos, *, is_unacked: bool = False) -> bool:
+        """Return whether the next message was stored at ``since`` or later. If that is unknown, say so to the facts."""
+        consumer, contents = self._consumer, self._stream.contents
+        if contents.last_at < since or 0 < consumer.waiting_since < since:
             return False
+        if contents.first_at >= since:
+            return True
         try:
-            message = self._stream.find_next_matching_message(self._consumer.filters, self._consumer.position + 1)
+            seq = (consumer.ack_floor if is_unacked else consumer.position) + 1
+            message = self._stream.find_next_matching_message(consumer.filters, seq)
         except UnseenError:
+            what = f"how long messages have waited for the idle consumer {self._name}"
+            self._facts.note_missing_evidence(what, "its next message could not be read")
             return True
         return message is not None and message.at >= since
 
@@ -249,7 +333,7 @@ class Blockers:
             f"Not delivered: no client subscribes to exactly {backtick(target)} {required}, "
             f"as consumer {self._name} requires."
         )
-        change = f"Subscribe to {backtick(target)} {required}."
+        change, fix = f"Subscribe to {backtick(target)} {required}.", fixes.Fix()
         if not group:
             change += " If workers share the messages, the consumer needs a `deliver_group` instead."
         if subscriptions := self._facts.find_subscriptions(self._stream.account, target):
@@ -258,7 +342,10 @@ class Blockers:
             text += f" The subscription of `{client}` to {backtick(subject)} {actual} does not count."
             if queue and not group and subject == target:
                 change = f"Create the consumer with the `deliver_group` {backtick(queue)}."
-        return self._set_severity_by_wait_time(Decision("no_subscriber", text, "CON-PSH-002", change))
+                config = replace(self._config, deliver_group=queue.decode(errors="replace"))
+                fix = fixes.replace_consumer(self._stream, replace(self._consumer, config=config))
+        found = Decision("no_subscriber", text, "CON-PSH-002", change, command=fix.command, caution=fix.caution)
+        return self._set_severity_by_wait_time(found)
 
     # -- pull consumers ---------------------------------------------------------------------------------------------
 

@@ -13,9 +13,10 @@ from refjs.diagnosis import about_repeats, consumer_log
 from refjs.diagnosis.about_blockers import Blockers
 from refjs.diagnosis.about_removals import infer_removal_reason
 from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
+from refjs.diagnosis.facts import FIRST_ELECTION, ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
+from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few, printable
 from refjs.diagnosis.record import CONSUMER_CREATED, Decision, decisions_since_creation
+from refjs.diagnosis.servers import advise_for_stated_reason
 from refjs.support.wording import format_count
 
 _NOTEWORTHY: Final = (
@@ -48,7 +49,8 @@ class ConsumerState:
         is_due = consumer.num_ack_pending and not consumer.has_reader and consumer.idle_for > consumer.ack_wait
         has_work = consumer.num_pending > 0 or bool(is_due if unacked is None else unacked.due - unacked.last_attempts)
         blockers = self._blockers.find_all() if has_work else self._blockers.explain_pause()
-        found = [each for each in blockers if each.cause != "no_pull_request"]
+        found = collect_rule_findings(self._blockers.explain_oversized_delivery)
+        found += [each for each in blockers if each.cause != "no_pull_request"]
         found += consumer_log.find_misconfigurations(consumer.name, self._config, self._stream.config)
         found += self._explain_future_start() + self._explain_max_deliver()
         waiting = self._infer_pending_acks() if unacked is None else self._explain_pending_acks(unacked)
@@ -60,6 +62,7 @@ class ConsumerState:
         found += [each for each in blockers if each.cause == "no_pull_request"]
         found += [each for each in waiting if each.cause != "held_for_closed_client"]
         found += self._explain_shared_consumer() if reads_messages else []
+        found = self._blockers.report_standstill(found)
         if not has_work and not consumer.num_ack_pending:
             said = (
                 f"Consumer {self._name} has nothing left to deliver. "
@@ -181,7 +184,7 @@ class ConsumerState:
             f"Consumer {self._name} has delivered {format_count(consumer.num_ack_pending, 'message')} that no client "
             "has acknowledged. "
         )
-        longest = max([consumer.ack_wait, *self._config.backoff])
+        longest = consumer.longest_ack_wait
         wait = describe_duration(longest)
         if longest > consumer.ack_wait:
             wait = f"up to {wait}"
@@ -246,6 +249,12 @@ class ConsumerState:
             return []
         said = f"Consumer {self._name} has no leader, or its server does not answer. Its state cannot be read."
         found = Decision("consumer_offline", said, "CLU-RD-002", "Restore the servers that hold the consumer.")
+        if reason := self._consumer.offline_reason:
+            found.text = f"Consumer {self._name} is offline. The server's reason is: {printable(reason).rstrip('.')}."
+            found.cause, found.change = "consumer_stopped", advise_for_stated_reason(reason)
+        elif self._facts.now() - self._consumer.created < FIRST_ELECTION and not self._stream.replicas.offline:
+            found.text, found.level = f"Consumer {self._name} is being created, and has no leader yet.", Severity.NOTE
+            found.change = "Wait for the election."
         return self._tag_findings_with_consumer([found])
 
     def _explain_future_start(self) -> list[Decision]:

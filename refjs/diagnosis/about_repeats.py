@@ -10,6 +10,7 @@ from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import DeliverPolicy, Retention
 from refjs.core.types.units import Nanos, Seq
 from refjs.core.wire import headers
+from refjs.diagnosis.about_blockers import has_stood_still
 from refjs.diagnosis.advice import ACK_SOONER, advice_for_nak
 from refjs.diagnosis.causes import Severity
 from refjs.diagnosis.client_log import find_misspelled_headers
@@ -61,10 +62,11 @@ def _sample_deliveries(consumer: ConsumerFacts) -> _Deliveries:
         if deliveries > fresh:
             period = f" in the last {describe_duration(span)}"
             return _Deliveries(deliveries, deliveries - fresh, deliveries - fresh > most, period, is_rate=True)
-    if not consumer.num_redelivered:
+    # The count of redelivered messages keeps those that have reached ``max_deliver``.
+    if not (unfinished := min(consumer.num_redelivered, consumer.num_ack_pending)):
         return _Deliveries(0, 0, exceeds_timeouts=False)
     deliveries, messages = consumer.deliveries - consumer.acked_deliveries, consumer.position - consumer.ack_floor
-    repeats = max(consumer.num_redelivered, deliveries - messages)
+    repeats = max(unfinished, deliveries - messages)
     rounds = (consumer.seen_at - consumer.created) // wait + 1
     period = " above the ack floor" if consumer.acked_deliveries else ""
     return _Deliveries(max(deliveries, repeats), repeats, deliveries > rounds * consumer.position, period)
@@ -138,8 +140,18 @@ def explain_redeliveries(consumer: ConsumerFacts, history: list[Decision]) -> li
         ]
     if "redelivered" in causes:
         return []
+    return _explain_missing_acks(consumer, wait, seen, _rate_redeliveries(consumer, sample, is_wasteful=is_wasteful))
+
+
+def _explain_missing_acks(consumer: ConsumerFacts, wait: str, seen: str, level: Severity) -> list[Decision]:
+    name = backtick(consumer.name)
+    # A late ack counts too, so a longer ack wait would not have helped.
+    if consumer.unacked is None and has_stood_still(consumer) and consumer.acked_at:
+        age = describe_duration(consumer.seen_at - consumer.acked_at)
+        said = f"No client has acknowledged a message of consumer {name} for {age}, so its messages keep coming again."
+        change = f"Find out why the handler fails or hangs, starting after sequence {consumer.ack_floor}."
+        return [Decision("acks_stopped", said, "CON-ACK-010", change, evidence=seen)]
     said = f"Consumer {name} delivers messages again, because their acks do not arrive within {wait}."
-    level = _rate_redeliveries(consumer, sample, is_wasteful=is_wasteful)
     return [
         Decision("redelivered", said, "CON-ACK-010", ACK_SOONER, level=level).mark_as_inferred(
             f"{seen} Naks would look the same."

@@ -15,7 +15,7 @@ from refjs.core.jetstream.consumers.reply_subjects import (
 from refjs.core.types.config import AckPolicy
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos, Seq
-from refjs.diagnosis.advice import ACK_SOONER
+from refjs.diagnosis.advice import ACK_SOONER, fit_advice_to_consumer
 from refjs.diagnosis.phrases import backtick, describe_duration
 from refjs.diagnosis.record import Decision, Record, single_seq_ranges
 from refjs.diagnosis.servers import Servers
@@ -52,6 +52,9 @@ def find_ack_mistakes(record: Record, servers: Servers, account: str, message: M
     mistake = check_ack_payload(ack, payload) or _explain_wrong_ack_target(servers, account, ack)
     if mistake is None and acks.is_ack_or_term(payload):
         mistake = _explain_ack_timing_mistake(record, account, ack, now)
+        view = servers.stream(account, ack.stream) if mistake else None
+        if mistake and view and view.host and (consumer := view.host.replica.consumers.get(ack.consumer)):
+            mistake.change = fit_advice_to_consumer(mistake.change, consumer.config)
     if mistake is None:
         return []
     mistake.stream, mistake.consumer, mistake.seqs = ack.stream, ack.consumer, single_seq_ranges(ack.seq)

@@ -55,7 +55,13 @@ _PROTOCOL_ERRORS: Final = {
     "maximum subscriptions": ("PRO-LIV-004", "Remove unused subscriptions, or raise `max_subscriptions`."),
     "Authorization Violation": ("PRO-CON-004", "Connect with valid credentials."),
     "Stale Connection": ("PRO-LIV-001", "Answer each PING. A blocked event loop often prevents that."),
-    "Slow Consumer": ("PRO-LIV-002", "Read faster, or use a pull consumer to control the rate."),
+    "Slow Consumer": (
+        "PRO-LIV-002",
+        (
+            "Read faster, or ask for fewer bytes at once than the server's `max_pending`: "
+            "lower `max_bytes` or the batch of a pull request, or `max_ack_pending` of a push consumer."
+        ),
+    ),
     "Unknown Protocol": ("PRO-OPS-011", "Check that each payload has the size that its PUB line declares."),
 }
 
@@ -87,6 +93,11 @@ def advice_for_nak(config: ConsumerConfig) -> str:
     if config.max_deliver > 0:
         return "Send the nak with a delay, or terminate a message that cannot succeed."
     return "Send the nak with a delay, terminate a message that cannot succeed, or set `max_deliver`."
+
+
+def fit_advice_to_consumer(advice: str, config: ConsumerConfig) -> str:
+    """Return advice that names the setting in force. The first ``backoff`` value replaces ``ack_wait``."""
+    return advice.replace("`ack_wait`", "the first `backoff` value") if config.backoff else advice
 
 
 def advice_for_eviction(config: StreamConfig) -> str:

@@ -131,7 +131,13 @@ def answer_question(facts: Facts, question: Question) -> Explanation:
     """Answer ``question``. Raise ``QuestionError``, or ``UnseenError`` if its subject cannot be seen at all."""
     check_question(question)
     reasons, history, streams = _explain_question_target(facts, question)
-    facts.sample_consumers(streams)
+    facts.sample_progress(streams)
+    losses = [
+        each
+        for each in facts.list_losses()
+        if question.stream in ("", each.stream) and each.consumer in ("", question.consumer or each.consumer)
+    ]
+    reasons = (losses if question.stream or not question.subject else []) + reasons
     reasons = [each for each in facts.server_conditions() if each.severity is Severity.CRITICAL] + reasons
     nearby = [each for each in facts.server_conditions() if each.severity is not Severity.CRITICAL]
     for each in streams:
@@ -249,7 +255,7 @@ def _locate_stream(facts: Facts, question: Question) -> tuple[str, str]:
         return facts.jetstream_accounts()[0], question.stream
     places: dict[tuple[str, str], set[str]] = {}
     for account in facts.jetstream_accounts():
-        facts.sample_consumers(facts.list_streams(account) if question.consumer else [])
+        facts.sample_progress(facts.list_streams(account) if question.consumer else [])
         for view in facts.list_streams(account):
             places[account, view.config.name] = set()
             with suppress(UnseenError):
@@ -295,7 +301,7 @@ def _explain_stream(
         return about_streams.explain_missing_stream(facts, account, stream) or [gone], history
     if view.outage and not facts.is_recorded:
         return list(view.outage), history
-    facts.sample_consumers([view])
+    facts.sample_progress([view])
     if question.consumer and view.is_readable:
         consumer = view.consumers.get(question.consumer)
         if consumer is None:

@@ -30,11 +30,12 @@ class Severity(IntEnum):
 
 
 _OUTAGES: Final = """
-    no_jetstream replicas_down no_quorum no_leader stream_elsewhere server_fault no_meta_leader consumer_offline
+    no_jetstream replicas_down no_quorum no_leader stream_elsewhere server_fault no_meta_leader stream_offline
+    consumer_stopped consumer_offline
 """
 _FIRST: Final = f"{_OUTAGES} fault power_failure lost_in_restart stream_deleted"
 _NO_CONSUMER: Final = "deleted_for_inactivity consumer_deleted consumer_lost ordered_consumer_ended consumer_missing"
-_NOT_COPIED: Final = "origin_unavailable origin_lost origin_filtered origin_silent"
+_NOT_COPIED: Final = "origin_unavailable origin_lost origin_filtered origin_silent origin_stalled"
 _NOT_ROUTED: Final = "near_miss no_stream no_receiver subscriber_counts_as_responder wildcard_publish no_echo"
 _REMOVED: Final = """
     no_interest removed_by_disk removed_by_purge removed_by_request removed_by_lost_interest removed_by_update
@@ -42,8 +43,8 @@ _REMOVED: Final = """
     removed_by_max_msgs_per_subject removed_by_schedule
 """
 _REDELIVERED: Final = """
-    malformed_ack protocol_error nak_ignores_backoff nak nak_with_delay short_duration batch_too_large short_backoff
-    late_ack held_for_closed_client never_acked redelivered
+    delivery_too_large malformed_ack protocol_error nak_ignores_backoff nak nak_with_delay short_duration
+    batch_too_large short_backoff late_ack held_for_closed_client never_acked acks_stopped redelivered
 """
 _STORED_TWICE: Final = "header_case stored_twice overlapping_sources"
 _COPIES: Final = "same_deliver_subject several_subscribers"
@@ -51,12 +52,13 @@ _RESTARTED: Final = "consumer_reset consumer_replaced"
 _ORDERS: Final = {
     Symptom.NOTHING_ARRIVES: f"""
         {_FIRST} other_domain request_failed {_NO_CONSUMER} stream_missing never_created paused pull_rejected
-        ahead_of_stream filter_outside_stream filtered no_subscriber max_ack_pending flow_control pinned overflow
-        max_waiting rate_limit replay_delay protocol_error slow_consumer {_NOT_COPIED} {_NOT_ROUTED} duplicate rejected
-        max_deliver held_for_closed_client delayed started_later headers_only leader_changed terminated
-        acked_by_later_ack needless_ack {_REMOVED} stream_full not_stored never_stored pull_limits awaiting_ack
-        no_pull_request stream_answers_first reply_unheard reused_sid no_reply_subject api_without_responder transformed
-        shared partly_filtered core_subscriber removed_by_consumed caught_up no_consumer not_reached not_published
+        delivery_too_large ahead_of_stream filter_outside_stream filtered no_subscriber max_ack_pending flow_control
+        pinned overflow max_waiting rate_limit replay_delay protocol_error slow_consumer {_NOT_COPIED} {_NOT_ROUTED}
+        duplicate rejected max_deliver held_for_closed_client delayed started_later headers_only leader_changed
+        terminated acked_by_later_ack needless_ack {_REMOVED} stream_full not_stored never_stored pull_limits
+        awaiting_ack no_pull_request consumer_stalled stream_answers_first reply_unheard reused_sid no_reply_subject
+        api_without_responder transformed shared partly_filtered core_subscriber removed_by_consumed caught_up
+        no_consumer not_reached not_published
     """,
     Symptom.ARRIVES_TWICE: f"""
         fault {_STORED_TWICE} {_COPIES} {_REDELIVERED} {_RESTARTED} overlapping_consumers same_payload
@@ -82,7 +84,7 @@ _ORDERS: Final = {
     """,
     Symptom.NOT_REMOVED: f"""
         {_FIRST} request_failed header_case no_ttl key_deleted delete_markers kept_by_copy kept_by_limits max_deliver
-        malformed_ack ack_without_consumer unclaimed held_by_consumer no_consumer never_acked delayed
+        malformed_ack ack_without_consumer unclaimed held_by_consumer no_consumer never_acked acks_stopped delayed
         awaiting_ack retained
     """,
     Symptom.PUBLISH_FAILS: f"""
@@ -109,7 +111,7 @@ _WARNINGS: Final = f"""
     nak_ignores_backoff {_STORED_TWICE} unclaimed held_by_consumer request_failed reused_sid
     no_reply_subject api_without_responder pull_without_consumer ack_without_consumer unknown_connect_option
     headers_stripped stream_answers_first reply_unheard server_down server_lagging replica_lagging domain_unreachable
-    permission_denied
+    permission_denied origin_stalled consumer_stalled delivery_too_large acks_stopped
 """
 SEVERITIES: Final = dict.fromkeys(_WARNINGS.split(), Severity.WARNING) | dict.fromkeys(
     _CRITICAL.split(), Severity.CRITICAL

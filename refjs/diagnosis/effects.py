@@ -9,16 +9,22 @@ from typing import Final, final
 from refjs.diagnosis.about_removals import explain_retaining_consumers
 from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError
 from refjs.diagnosis.phrases import backtick
-from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_stream_problems, tag_findings_with_stream
+from refjs.diagnosis.problems import (
+    dedupe_and_add_fix_commands,
+    find_stream_problems,
+    list_all_streams,
+    tag_findings_with_stream,
+)
 from refjs.diagnosis.record import Decision
 
 _Key = tuple[str, str, str, str]
 
 _OUTAGES: Final = ("replicas_down", "no_quorum", "no_leader", "no_meta_leader", "consumer_offline", "replica_offline")
 _CONSUMER_CHAIN: Final = (
-    *("paused", "pull_rejected", "no_subscriber", "no_pull_request", "flow_control", "malformed_ack"),
-    *("short_duration", "batch_too_large", "late_ack", "nak_ignores_backoff", "nak", "held_for_closed_client"),
-    *("never_acked", "redelivered", "max_ack_pending", "held_by_consumer"),
+    *("paused", "delivery_too_large", "pull_rejected", "no_subscriber", "no_pull_request", "flow_control", "pinned"),
+    *("overflow", "malformed_ack", "short_duration", "batch_too_large", "short_backoff", "late_ack"),
+    *("nak_ignores_backoff", "nak", "held_for_closed_client", "never_acked", "acks_stopped", "redelivered"),
+    *("max_ack_pending", "max_deliver", "rate_limit", "replay_delay", "consumer_stalled", "held_by_consumer"),
 )
 """The problems of one consumer, in an order in which each can cause the later ones."""
 _CHAIN_MAX: Final = 8
@@ -49,7 +55,7 @@ def _group_by_cause(tracer: _Tracer, found: list[Decision]) -> list[Decision]:
     grouped = []
     for key, (root, by_key) in groups.items():
         lead = finished.get(key) or dedupe_and_add_fix_commands(tracer.facts, [root])[0]
-        # A command for an effect would hide the problem only until it returns.
+        # A command for an effect would hide the problem only until it returns. The cause has its own.
         effects = [replace(each, command="", caution="", at=each.at or lead.at) for each in by_key.values()]
         effects.sort(key=lambda each: -each.severity)
         level = max(each.severity for each in (lead, *effects))
@@ -77,6 +83,11 @@ class _Tracer:
     def _find_cause(self, finding: Decision, start: Decision) -> Decision | None:
         if finding.root is not None:
             return finding.root
+        if finding.cause == "slow_consumer":
+            leads = [each for stream in list_all_streams(self.facts) for each in self._find_leads(stream).values()]
+            return next((each for each in leads if each.cause == "delivery_too_large"), None)
+        if self._outage is not None and finding.cause == "origin_stalled" and finding.servers:
+            return self._outage
         if self._outage is not None and finding.cause in _OUTAGES:
             is_related = not finding.servers or set(finding.servers) & set(self._outage.servers)
             return self._outage if is_related else None
@@ -95,14 +106,16 @@ class _Tracer:
             or (start.cause == "max_ack_pending" and start.severity)
         ):
             lead = self._find_leads(stream).get(finding.consumer)
-            if lead is not None and _CONSUMER_CHAIN.index(lead.cause) < _CONSUMER_CHAIN.index(finding.cause):
+            if lead is not None and lead.cause != finding.cause:
                 return lead
         return self._explain_denied_acks(finding)
 
     def _find_leads(self, stream: StreamFacts) -> dict[str, Decision]:
         """Return the problem of each consumer that comes first in the chain."""
         if (key := (stream.account, stream.config.name)) not in self._leads:
-            found = [each for each in find_stream_problems(self.facts, stream) if each.cause in _CONSUMER_CHAIN]
+            found = [each for each in self.facts.record.warnings.values() if (each.account, each.stream) == key]
+            found += find_stream_problems(self.facts, stream)
+            found = [each for each in found if each.cause in _CONSUMER_CHAIN and each.severity]
             full = {each.consumer for each in found if each.cause == "max_ack_pending"}
             # A client that waits at the limit often has no request open, so that is not the cause.
             found = [each for each in found if each.cause != "no_pull_request" or each.consumer not in full]
@@ -114,7 +127,7 @@ class _Tracer:
         """Blame the permissions if the login is a worker's, which may fetch messages, but may not acknowledge them."""
         names = f"{finding.stream}.{finding.consumer}"
         if (
-            finding.cause != "never_acked"
+            finding.cause not in ("never_acked", "acks_stopped")
             or self.facts.may_publish(f"$JS.ACK.{names}.1.1.1.1.0".encode())
             or not self.facts.may_publish(f"$JS.API.CONSUMER.MSG.NEXT.{names}".encode())
         ):

@@ -19,11 +19,13 @@ from typing import Final, NamedTuple, final
 from refjs.core.consumer.consumer import ack_wait_of, patterns_of
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig, StreamSource
-from refjs.core.types.units import Nanos, Seq
+from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.diagnosis.record import ClientKey, Decision, Record, decisions_since_creation
 
 RECENT_MAX: Final = 30
 """The number of a stream's newest sequences that the rules compare with each other."""
+FIRST_ELECTION: Final = 10 * SECOND
+"""A new stream or consumer has its first leader within this time."""
 
 
 class UnseenError(Exception):
@@ -69,6 +71,10 @@ class Origin(NamedTuple):
     """Whether the stream has never heard from this origin."""
     silent_for: Nanos = 0
     """The time since the last message or heartbeat from the origin."""
+    lag: int = 0
+    """The number of messages that the stream itself knows to be waiting at the origin."""
+    still_for: Nanos = 0
+    """The time for which the stream was watched without copying a waiting message."""
 
 
 class OriginProbe(Enum):
@@ -84,6 +90,15 @@ class ClientCounts(NamedTuple):
 
     still_open: int
     closed: int
+
+
+class SlowClient(NamedTuple):
+    """A connection that the server closed, because its client did not read ``backlog`` bytes in time."""
+
+    client: str
+    closed_at: Nanos
+    backlog: int
+    subjects: tuple[str, ...]
 
 
 class Replicas(NamedTuple):
@@ -146,6 +161,43 @@ class ConsumerFacts:
     unacked: Unacked | None = None
     earlier: ConsumerFacts | None = None
     """An earlier sample of the same consumer, from which rates follow."""
+    offline_reason: str = ""
+    """The reason that the server states for not running the consumer."""
+    waiting_since: Nanos = 0
+    """The time of the first sample that had waiting messages, if the consumer has not advanced since."""
+    _advanced_at: Nanos = 0
+
+    def continue_from(self, earlier: ConsumerFacts) -> None:
+        """Compare the consumer with an earlier sample, whose times outlast a restart or a new leader."""
+        self.earlier, earlier.earlier = earlier, None
+        has_advanced = (
+            self.ack_floor > earlier.ack_floor
+            or self.acked_at > earlier.acked_at
+            or self.num_ack_pending < earlier.num_ack_pending
+            or (self.position > earlier.position and not self.num_redelivered)
+        )
+        if has_advanced or not earlier.has_waiting_messages:
+            self._advanced_at = max(self.advanced_at, earlier.seen_at)
+        else:
+            self._advanced_at, self.waiting_since = earlier.advanced_at, earlier.waiting_since or earlier.seen_at
+
+    @property
+    def advanced_at(self) -> Nanos:
+        """The time of the last ack, first delivery or change of leader, or of the creation."""
+        first_delivery = 0 if self.num_redelivered else self.delivered_at
+        return self._advanced_at or max(self.created, self.acked_at, first_delivery, self.leader_changed_at)
+
+    @property
+    def longest_ack_wait(self) -> Nanos:
+        """The ack wait of any delivery, including the ``backoff`` values."""
+        return max([self.ack_wait, *self.config.backoff])
+
+    @property
+    def has_waiting_messages(self) -> bool:
+        """Whether messages await a delivery or keep coming again, as opposed to being held by a client."""
+        is_held = self.seen_at - self.delivered_at > self.longest_ack_wait + SECOND
+        is_unfinished = not self.has_reader if is_held else bool(self.num_redelivered)
+        return self.num_pending > 0 or (self.num_ack_pending > 0 and is_unfinished)
 
     @cached_property
     def filters(self) -> list[bytes]:
@@ -255,9 +307,28 @@ class Facts(ABC):
     domain = ""
     """The JetStream domain that is examined."""
 
-    def sample_consumers(self, _streams: list[StreamFacts]) -> None:
-        """Read the consumers of several streams at once, and read those again whose rates matter."""
+    api_level = 0
+    """The level of the JetStream API, which decides what a command can do, or 0 if it is unknown."""
+
+    def sample_progress(self, _streams: list[StreamFacts]) -> None:
+        """Read the consumers of several streams at once, and look again at whatever has not shown progress."""
         return
+
+    def note_missing_evidence(self, _what: str, _why: str) -> None:
+        """Note that a rule can show neither progress nor a problem, which makes the examination incomplete."""
+        return
+
+    def list_losses(self) -> list[Decision]:
+        """Return the streams, messages and consumers that an earlier examination saw, and that a restart has lost."""
+        return []
+
+    def list_slow_clients(self) -> list[SlowClient]:
+        """Return the connections that were closed as slow consumers."""
+        return []
+
+    def find_next_in_external_origin(self, _source: StreamSource, _seq: Seq) -> MessageFacts | None:
+        """Return the first message at or after ``seq`` that a stream in another account or domain has for a source."""
+        raise UnseenError
 
     def explain_silent_servers(self) -> Decision | None:
         """Return the finding that servers do not answer. A test server reports the injected fault instead."""

@@ -12,6 +12,7 @@ from refjs.diagnosis import about_publishes, about_removals, about_repeats, abou
 from refjs.diagnosis.about_blockers import PATIENCE
 from refjs.diagnosis.about_consumers import ConsumerState
 from refjs.diagnosis.about_subjects import explain_subject
+from refjs.diagnosis.advice import fit_advice_to_consumer
 from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
 from refjs.diagnosis.record import CONSUMER_ENDED, Decision
 
@@ -19,12 +20,16 @@ _CONSUMERS_MAX: Final = 50
 """The number of a stream's consumers that are examined for a symptom. Those with the largest backlog are chosen."""
 
 
+def list_all_streams(facts: Facts) -> list[StreamFacts]:
+    """Return the streams of all visible accounts."""
+    return [each for account in facts.jetstream_accounts() for each in facts.list_streams(account)]
+
+
 def find_problems(facts: Facts) -> list[Decision]:
     """Return the warnings and the critical conditions of all visible accounts, worst first."""
-    streams = [each for account in facts.jetstream_accounts() for each in facts.list_streams(account)]
-    facts.sample_consumers(streams)
-    found = [*facts.server_conditions(), *facts.record.warnings.values()]
-    for stream in streams:
+    facts.sample_progress(list_all_streams(facts))
+    found = [*facts.server_conditions(), *facts.record.warnings.values(), *facts.list_losses()]
+    for stream in list_all_streams(facts):  # Sampling drops the streams that were deleted meanwhile.
         found += find_stream_problems(facts, stream)
     return sorted(
         dedupe_and_add_fix_commands(facts, [each for each in found if each.severity]), key=lambda each: -each.severity
@@ -116,8 +121,7 @@ def dedupe_and_add_fix_commands(facts: Facts, found: list[Decision]) -> list[Dec
             advised = distinct[key] = replace(each, at=each.at or facts.now())
             with suppress(UnseenError):
                 _add_advice(facts, advised)
-            if advised.command:
-                advised.command = facts.command_start and facts.command_start + advised.command.removeprefix("nats")
+            advised.command = fixes.address_commands(advised.command, facts.command_start)
     return list(distinct.values())
 
 
@@ -126,7 +130,9 @@ def _add_advice(facts: Facts, finding: Decision) -> None:
         return
     finding.change = finding.change and stream_kinds.fit_advice_to_stream(finding, stream.config)
     consumer = stream.consumers.get(finding.consumer) if finding.consumer else None
-    own = "" if consumer is None else fixes.consumer_fix_command(finding.cause, stream, consumer)
-    finding.command = finding.command or own or fixes.stream_fix_command(finding.cause, stream)
-    if finding.command:
-        finding.caution = finding.caution or fixes.describe_command_risk(finding.cause, consumer)
+    if consumer is not None:
+        finding.change = fit_advice_to_consumer(finding.change, consumer.config)
+    if not finding.command:
+        own = None if consumer is None else fixes.find_consumer_fix(facts, finding, stream, consumer)
+        finding.command, caution = own if own and own.command else fixes.find_stream_fix(finding.cause, stream)
+        finding.caution = (finding.command and caution) or finding.caution

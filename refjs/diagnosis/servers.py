@@ -135,6 +135,13 @@ def explain_lost_quorum(stream: str, peers: Sequence[str], online: Sequence[str]
     return [Decision("no_quorum", text, "CLU-PUB-001", change)]
 
 
+def advise_for_stated_reason(reason: str) -> str:
+    """Return the advice for a stream or a consumer that the server keeps offline for this reason."""
+    if "unsupported" in reason or "API level" in reason:
+        return "Run the newer release that wrote it again. Before a downgrade, remove the settings that need it."
+    return "Remove that cause, which the server's log describes, and restart the server."
+
+
 def list_reachable_peers(view: StreamView) -> list[str]:
     """Return the servers of a stream that the holder of ``view.host`` can reach, including itself."""
     if view.host is None:

@@ -5,9 +5,12 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from itertools import pairwise
 from typing import Final
 
@@ -19,11 +22,18 @@ from refjs.diagnosis.causes import Symptom
 from refjs.diagnosis.phrases import describe_duration
 from refjs.diagnosis.record import Decision
 from refjs.explain.live import check_formats
-from refjs.explain.live.examination import UNKNOWN, Report, answer_or_list_problems, listen_and_collect_facts
+from refjs.explain.live.examination import (
+    UNKNOWN,
+    Report,
+    UsageError,
+    answer_or_list_problems,
+    listen_and_collect_facts,
+)
 from refjs.explain.live.live_facts import LiveFacts, Observer
+from refjs.explain.live.memory import Memory
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.reader import Settings
-from refjs.explain.live.target import connect, connect_to_first, find_system_target, find_targets
+from refjs.explain.live.target import Target, connect, connect_to_first, find_system_target, find_targets
 from refjs.support import vocabulary
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import add_command
@@ -32,6 +42,11 @@ from refjs.support.terminal import Progress, escape_control_chars
 
 _DURATION_MAX: Final = 3600 * SECOND
 _DIGITS_MAX: Final = 19
+_CHECK_FORMATS: Final = ("nagios", "prometheus")
+_CHECK_TIME_LIMIT: Final = 10 * SECOND
+"""The time after which Nagios and Prometheus usually give up on a check."""
+_RESERVE: Final = 3 * SECOND // 2
+"""The part of the time limit that is kept for starting the program and for writing the answer."""
 _EXIT_CODES: Final = {
     0: "ok: no problem was found; the cause of a symptom may be an intended setting",
     1: "warning: for example, messages have waited 30 s for a durable consumer's client, or have reached max_deliver",
@@ -109,6 +124,12 @@ def _add_request_flags(parser: argparse.ArgumentParser) -> None:
         metavar="DURATION",
         help="the wait for a response (default: NATS_TIMEOUT, or 5s)",
     )
+    add(
+        "--time-limit",
+        type=_parse_duration,
+        metavar="DURATION",
+        help="the time for the whole run, apart from --watch (default: 10s for nagios and prometheus, otherwise none)",
+    )
 
 
 def _add_web_page_flags(parser: argparse.ArgumentParser) -> None:
@@ -150,31 +171,58 @@ def _parse_http_url(word: str) -> str:
 
 
 @contextmanager
-def open_server_connections(args: argparse.Namespace) -> Iterator[Monitoring]:
-    """Connect to the server, and to its system account if that is given."""
+def open_server_connections(
+    args: argparse.Namespace,
+    memory: Memory | None = None,
+    deadline: Nanos | None = None,
+    labels: dict[str, str] | None = None,
+) -> Iterator[Monitoring]:
+    """Connect to the server, and to its system account if that is given.
+
+    The servers that ``memory`` knows are tried too. ``labels`` receives those of the target, even if connecting fails.
+    """
+
+    def prepare(target: Target) -> Target:
+        return target._replace(settings=target.settings._replace(deadline=deadline))
+
+    def list_targets() -> Iterator[Target]:
+        for each in find_targets(args, memory.list_announced() if memory else ()):
+            if labels is not None and not labels:
+                labels.update(each.labels)
+            yield prepare(each)
+
     with ExitStack() as stack:
-        target, own = stack.enter_context(connect_to_first(find_targets(args)))
-        system = stack.enter_context(connect(find_system_target(args, target))) if args.system else None
-        yield Monitoring(own, system, tuple(args.monitor), target.route, target.command_start, target.label)
+        target, own = stack.enter_context(connect_to_first(list_targets()))
+        system = None
+        if args.system:
+            announced = memory.list_announced("system") if memory else ()
+            system = stack.enter_context(connect(prepare(find_system_target(args, target, announced))))
+        if memory is not None:
+            memory.follow_connections(own, system)
+        yield Monitoring(own, system, tuple(args.monitor), target.route, target.command_start, target.label, memory)
 
 
 def run(args: argparse.Namespace) -> int:
     """Run the command and return its exit code."""
     form, began = args.format or ("json" if args.json else "text"), time.monotonic()
     outcome: Report | TargetError | QuestionError
+    labels: dict[str, str] = {}
     try:
         if args.json and form != "json":
-            raise QuestionError("Pass either --json or --format.")  # noqa: TRY301 - reported like the other errors
+            raise UsageError("Pass either --json or --format.")
         if args.web is not None:
             _serve_page(args)
             return 0
-        outcome = _examine_server(args, is_interactive=form in ("text", "json"))
+        outcome = _examine_within_limit(args, form, labels)
     except (TargetError, QuestionError) as error:
         outcome = error
         sys.stderr.write(f"refjs explain: {escape_control_chars(str(error))}\n")
-    if form in ("nagios", "prometheus"):
-        write = check_formats.format_for_nagios if form == "nagios" else check_formats.format_for_prometheus
-        text, exit_code = write(outcome, time.monotonic() - began)
+    if form in _CHECK_FORMATS:
+        seconds = time.monotonic() - began
+        if form == "nagios":
+            text, exit_code = check_formats.format_for_nagios(outcome, seconds)
+        else:
+            text, exit_code = check_formats.format_for_prometheus(outcome, seconds, labels)
         sys.stdout.write(text)
         return exit_code
     if not isinstance(outcome, Report):
@@ -200,14 +248,14 @@ def report_wrong_usage(words: list[str], problem: str) -> int | None:
 
 
 def _serve_page(args: argparse.Namespace) -> None:
-    if args.watch or args.json or args.format:
-        raise QuestionError("--web cannot be combined with --watch, --json or --format.")
+    if args.watch or args.json or args.format or args.time_limit:
+        raise UsageError("--web cannot be combined with --watch, --json, --format or --time-limit.")
     question = _build_and_check_question(args)
     try:
         from refjs.explain.live import page_source, web  # noqa: PLC0415 - only the page needs the server's dependencies
     except ModuleNotFoundError as error:
         raise TargetError(missing_extra_message("--web", "explain", error.name or "")) from None
-    source = page_source.PageSource(lambda: open_server_connections(args), shows_payloads=args.payloads)
+    source = page_source.PageSource(partial(open_server_connections, args, Memory()), shows_payloads=args.payloads)
     with closing(source), suppress(KeyboardInterrupt):
         web.serve_page(source, args.web, question)
 
@@ -215,24 +263,68 @@ def _serve_page(args: argparse.Namespace) -> None:
 def _build_and_check_question(args: argparse.Namespace) -> Question:
     question = Question(args.stream, args.seq, consumer=args.consumer, subject=args.subject, symptom=args.symptom or "")
     if question != Question():
-        check_question(question)
+        try:
+            check_question(question)
+        except QuestionError as error:
+            raise UsageError(str(error)) from None
     return question
 
 
-def _examine_server(args: argparse.Namespace, *, is_interactive: bool) -> Report:
+def _examine_within_limit(args: argparse.Namespace, form: str, labels: dict[str, str]) -> Report:
+    """Examine the server. At the deadline, the examination stops waiting and reports what it has found."""
     if args.payloads:
-        raise QuestionError("--payloads needs --web.")
+        raise UsageError("--payloads needs --web.")
     question = _build_and_check_question(args)
+    examine = partial(_examine_server, args, question, labels, is_interactive=form not in _CHECK_FORMATS)
+    if not (limit := args.time_limit or (_CHECK_TIME_LIMIT if form in _CHECK_FORMATS else 0)):
+        return examine(None)
+    reserve, end = min(_RESERVE, limit // 4), time.monotonic_ns() + limit + (args.watch or 0)
+    if args.watch and form not in _CHECK_FORMATS:  # Only the main thread receives the Ctrl-C that ends the listening.
+        return examine(end - reserve)
+    return _run_until(end - reserve // 2, partial(examine, end - reserve), limit)
 
+
+def _run_until(end: Nanos, examine: Callable[[], Report], limit: Nanos) -> Report:
+    """Give up on an examination that hangs where no deadline reaches, such as a name lookup or a secret store."""
+    result = Future[Report]()
+
+    def work() -> None:
+        try:
+            result.set_result(examine())
+        except Exception as error:  # noqa: BLE001 - it is raised in the main thread
+            result.set_exception(error)
+
+    (thread := threading.Thread(target=work, daemon=True)).start()
+    thread.join((end - time.monotonic_ns()) / SECOND)
+    if not result.done():
+        raise TargetError(f"The examination did not end within {describe_duration(limit)}. Raise --time-limit.")
+    return result.result()
+
+
+def _examine_server(
+    args: argparse.Namespace,
+    question: Question,
+    labels: dict[str, str],
+    deadline: Nanos | None,
+    *,
+    is_interactive: bool,
+) -> Report:
     def announce() -> None:
         sys.stderr.write(f"Listening for {describe_duration(args.watch)}. Press Ctrl-C to get the answer sooner.\n")
 
-    with open_server_connections(args) as sources, ExitStack() as stack:
+    memory = Memory() if args.watch else None
+    with ExitStack() as connections, ExitStack() as stack:
+
+        def open_again() -> Monitoring:
+            connections.close()
+            return connections.enter_context(open_server_connections(args, memory, deadline, labels))
+
+        sources = open_again()
         if args.watch is None:
             facts = LiveFacts(sources, consumer=args.consumer)
         else:
             facts = listen_and_collect_facts(
-                sources, question, args.watch, announce, only_advisories=args.only_advisories
+                sources, question, args.watch, announce, only_advisories=args.only_advisories, reconnect=open_again
             )
         if is_interactive:
             facts.observer = _show_progress(stack.enter_context(Progress("Examining", unit="streams")))

@@ -10,6 +10,7 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.diagnosis import Question
 from refjs.explain.live.examination import Report, answer_or_list_problems, listen_and_collect_facts
 from refjs.explain.live.live_facts import LiveFacts
+from refjs.explain.live.memory import Memory
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.reader import Reader, Settings
 from tests.explain.scene import Scene
@@ -23,6 +24,13 @@ class Remote(Link):
         self.sent = bytearray()
         self.distort: Callable[[bytes], bytes] = lambda data: data
         self.sources = Monitoring(Reader(self, "", Settings(rate=rate)))
+
+    def remember_with(self, memory: Memory) -> Remote:
+        """Let the examinations share ``memory``, as those of a page do."""
+        self.sources = self.sources._replace(memory=memory)
+        memory.follow_connections(self.sources.own)
+        self.sources.own.flush()
+        return self
 
     def send(self, _conn: str, data: bytes) -> None:
         self.sent += data

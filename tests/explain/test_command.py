@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
+import time
 from pathlib import Path
 
 import nats
@@ -12,6 +14,8 @@ import pytest
 from refjs.cli.main import main
 from refjs.control import LocalHub
 from refjs.support.processes.ports import reserve_port
+from refjs.testing import RealServer
+from tests.support.earlier_servers import find_release
 
 CONFIG = """
 accounts { A { jetstream: enabled, users: [{user: a, password: hunter2}] }, SYS { users: [{user: s, password: s}] } }
@@ -99,4 +103,56 @@ def test_dead_server_and_bad_flags_follow_the_conventions_of_each_format(
 
     out = capsys.readouterr().out
     assert out.startswith(line)
-    assert ("\nrefjs_explain_up 0\n" in out) == ("prometheus" in flags)
+    assert (f'\nrefjs_explain_up{{server="{url}"}} 0\n' in out) == ("prometheus" in flags)
+
+
+def test_two_accounts_share_no_series_even_if_their_server_is_down(capsys: pytest.CaptureFixture[str]) -> None:
+    """A textfile collector drops the second of two equal series."""
+    config = CONFIG.replace("SYS {", "B { jetstream: enabled, users: [{user: b, password: hunter2}] }, SYS {")
+
+    def list_series(url: str, user: str, *flags: str) -> set[str]:
+        login = ["-s", url, "--user", user, "--password", "hunter2"]
+        assert main(["explain", "--no-context", "--format", "prometheus", "--time-limit", "1m", *login, *flags]) == 0
+        out = capsys.readouterr().out
+        assert "hunter2" not in out
+        return {line.rpartition(" ")[0] for line in out.splitlines() if not line.startswith("#")}
+
+    with LocalHub() as hub, hub.create(config=config) as server, reserve_port() as closed:
+        assert f'refjs_explain_up{{account="B",server="{server.url}",login="b"}}' in list_series(server.url, "b")
+        assert any('severity="unknown"' in each for each in list_series(server.url, "a", "--consumer", "gone"))
+        for url in (server.url, f"nats://127.0.0.1:{closed.getsockname()[1]}"):
+            assert list_series(url, "a").isdisjoint(list_series(url, "b"))
+
+
+@pytest.mark.parametrize("hanging", ["server", "name lookup"])
+def test_time_limit_ends_a_check_that_hangs(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], hanging: str
+) -> None:
+    """The timeout alone would allow an hour."""
+    if hanging == "name lookup":
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_: time.sleep(3600))
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        flags = f"--no-context --format nagios --timeout 1h --time-limit 100ms -s 127.0.0.1:{silent.getsockname()[1]}"
+        assert main(["explain", *flags.split()]) in (2, 3)
+
+    assert capsys.readouterr().out.startswith("JETSTREAM ")
+
+
+@pytest.mark.peer
+@pytest.mark.long
+def test_stream_that_is_offline_after_a_downgrade_gets_the_reason_from_the_server(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """No server is blamed, with or without a question."""
+
+    async def create_stream(url: str) -> None:
+        async with await nats.connect(url) as client:
+            await client.request("$JS.API.STREAM.CREATE.S", b'{"name": "S", "allow_batched": true}', 60)
+
+    with RealServer(store_dir=tmp_path) as server:
+        asyncio.run(create_stream(server.url))
+    with RealServer(binary=find_release("2.12.8"), store_dir=tmp_path) as server:
+        for flags in ([], ["--stream", "S"]):
+            assert main(["explain", "--no-context", "--json", "--timeout", "1m", "-s", server.url, *flags]) == 2
+            (reason,) = json.loads(capsys.readouterr().out)["reasons"]
+            assert (reason["cause"], "unsupported" in reason["decision"]) == ("stream_offline", True)

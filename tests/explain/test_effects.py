@@ -183,4 +183,4 @@ def test_names_with_special_characters_keep_the_monitoring_formats_intact(scene:
     assert (nagios_code, metrics_code) == (2, 0)
     assert summary.startswith('JETSTREAM CRITICAL - Stream `a\\x7c"b` rejects new messages')
     assert data.startswith(" critical=1;;;0 warning=0;;;0 streams=1;;;0 consumers=0;;;0 time=1.000s;;;0\n")
-    assert 'refjs_explain_problem{cause="stream_full",severity="critical",stream="a|\\"b"} 1\n' in metrics
+    assert 'refjs_explain_problem{account="$G",cause="stream_full",severity="critical",stream="a|\\"b"} 1\n' in metrics

@@ -32,7 +32,9 @@ class Census:
         self._own = reader.info.get_string("server_name")
         self._call = reader.start_call(Read.OWN_CONNZ, api="", limit=1) if reader.is_clustered else None
         self._responders, self._counted = {self._own} - {""}, 0
+        self._reports: dict[str, Fields] = {}
         self._lags: dict[str, tuple[tuple[str, int], ...]] = {}
+        self._leaders, self._is_one_missing = set[str](), False
         self.members: set[str] = set()
         self.offline: set[str] = set()
         """The servers that the cluster itself has marked as offline."""
@@ -50,10 +52,50 @@ class Census:
         if self._call is not None and len(self._call.responses) > self._counted:
             self._counted = len(self._call.responses)
             servers = [Fields.from_json(each)["server"] for each in self._call.responses]
-            cluster = self._reader.info.get_string("cluster")
-            # Leaf nodes answer too, but they may come and go without harm to this cluster.
-            self._responders |= {each.get_string("name") for each in servers if each.get_string("cluster") == cluster}
+            self._reports = {each.get_string("name"): each for each in servers}
+            self._responders |= self._list_cluster_reports().keys()
         return self._responders
+
+    def _list_cluster_reports(self) -> dict[str, Fields]:
+        # Leaf nodes answer too, but they may come and go without harm to this cluster.
+        cluster = self._reader.info.get_string("cluster")
+        return {name: each for name, each in self._reports.items() if each.get_string("cluster") == cluster}
+
+    def list_starts(self) -> dict[str, str]:
+        """Return the ID of each server that has answered the roll call. A standalone server has the empty name."""
+        own = {self._own if self._reader.is_clustered else "": self._reader.info.get_string("server_id")}
+        return own | {name: self._reports[name].get_string("id") for name in self.answered & self._reports.keys()}
+
+    def update_known_servers(self, known: set[str], members: Collection[str]) -> None:
+        """Add the cluster's JetStream servers to ``known``. Remove those that are no longer ``members``, if given."""
+        if self.answered and members:
+            known.intersection_update(members)
+        for name, each in self._list_cluster_reports().items():
+            (known.add if each.get_integer("jetstream") else known.discard)(name)
+        self._known = set(known)
+
+    def expect_servers(self, count: int) -> None:
+        """Note that a server is missing if fewer than ``count`` answer the roll call, in any cluster."""
+
+        def is_complete() -> bool:
+            return bool(self.answered) and len(self._reports) >= count
+
+        self._is_one_missing |= self._call_roll(is_complete) and not is_complete()
+
+    def add_silent_holder(self, name: str) -> None:
+        """Note the only server of a stream that does not answer, unless that server has answered something else."""
+        if name not in self.answered | self._leaders:
+            self.silent.setdefault(name, 0)
+
+    def misses_follower(self, info: Fields) -> bool:
+        """Return whether a group has a follower that has not answered, although the roll call works."""
+        followers = {each.get_string("name") for each in info["cluster"].get_object_array("replicas")}
+        return bool(followers - self.answered) and bool(self._reports)
+
+    @property
+    def has_missing_server(self) -> bool:
+        """Whether a server has been found not to answer, with or without its name."""
+        return bool(self.silent) or self._is_one_missing
 
     def add_responders(self, names: Iterable[str]) -> None:
         """Note servers that have answered another request."""
@@ -73,10 +115,10 @@ class Census:
         """Wait for the responses until ``is_done`` or until silence counts. Return whether the roll call works."""
         if (call := self._call) is None:
             return False
-        self._reader.receive_until(
-            call.sent_at + _SILENCE - self._reader.link.now(), lambda: call.is_denied or is_done()
-        )
-        return any(call.responses)
+        end = call.sent_at + _SILENCE
+        self._reader.receive_until(end - self._reader.link.now(), lambda: call.is_denied or is_done())
+        # A wait that the time limit has cut short proves nothing.
+        return any(call.responses) and (is_done() or self._reader.link.now() >= end)
 
     def judge(self, infos: dict[str, Fields], read_again: Callable[[Collection[str]], dict[str, Fields]]) -> None:
         """Judge the servers that the infos of Raft groups name. ``read_again`` returns newer infos for some keys."""
@@ -96,6 +138,7 @@ class Census:
             self._reader.receive_until(began + pause - self._reader.link.now())
             later = read_again({*doubtful.values(), *behind})
             silences |= _measure_silences(later)
+            doubtful = {} if self._reader.is_out_of_time else doubtful
         for name in absent - self.answered:
             silence = silences.get(name, (None, ""))[0]
             is_unheard = silence is None and (is_called or name in doubtful)
@@ -114,6 +157,7 @@ class Census:
         leaders = {info["cluster"].get_string("leader") for info in infos.values()} - {""}
         named = {each.get_string("name") for each in followers} - {""}
         self.members |= named | leaders
+        self._leaders |= leaders
         self.offline |= {each.get_string("name") for each in followers if each.get_integer("offline")} - {""}
         return named - leaders - self.silent.keys()
 
@@ -130,7 +174,7 @@ class Census:
 
     def explain(self, *, is_something_missing: bool) -> Decision | None:
         """Return the finding that servers do not answer. Something that is missing shows that even without a name."""
-        if not self.silent and not (is_something_missing and self._call_roll(lambda: False)):
+        if not self.has_missing_server and not (is_something_missing and self._call_roll(lambda: False)):
             return None
         if is_something_missing:
             self.call_known_servers()

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from typing import Final
 
 from refjs.diagnosis.answer import QuestionError
 from refjs.diagnosis.causes import Severity
-from refjs.explain.live.examination import STATUSES, UNKNOWN, Report
+from refjs.explain.live.examination import STATUSES, UNKNOWN, Report, UsageError
 from refjs.explain.live.reader import UnreachableError
 from refjs.support.terminal import escape_control_chars
 
@@ -45,39 +46,49 @@ def _remove_bars(text: str) -> str:
     return escape_control_chars(text).replace("|", r"\x7c")
 
 
-def format_for_prometheus(outcome: Report | Exception, seconds: float) -> tuple[str, int]:
-    """Return metrics in the text format. The exit code is 0 whatever they say, so that a collector publishes them."""
-    if isinstance(outcome, QuestionError):
+def format_for_prometheus(
+    outcome: Report | Exception, seconds: float, target: Mapping[str, str] | None = None
+) -> tuple[str, int]:
+    """Return metrics in the text format. The exit code is 0 whatever they say, so that a collector publishes them.
+
+    Every sample has the account and the labels of ``target``, because a collector drops one of two equal series.
+    """
+    if isinstance(outcome, UsageError):
         return "", _WRONG_USAGE
     report = outcome if isinstance(outcome, Report) else None
+    common = {"account": report.account if report else "", **(target or {})}
+
+    def label(**labels: str) -> str:
+        return _format_labels(**common, **labels)
+
     status = UNKNOWN if report is None else report.exit_code
-    text = _format_gauge("up", "Whether the server accepted the connection.", {"": int(report is not None)})
-    statuses = {_format_labels(status=name): int(code == status) for code, name in enumerate(STATUSES)}
+    is_up = report is not None or isinstance(outcome, QuestionError)
+    text = _format_gauge("up", "Whether the server accepted the connection.", {label(): int(is_up)})
+    statuses = {label(status=name): int(code == status) for code, name in enumerate(STATUSES)}
     text += _format_gauge("status", "The verdict of the examination.", statuses)
-    text += _format_gauge("duration_seconds", "The duration of the examination.", {"": round(seconds, 3)})
+    text += _format_gauge("duration_seconds", "The duration of the examination.", {label(): round(seconds, 3)})
+    problems = [each for each in report.answer.reasons if each.severity] if report else []
+    counts = {label(severity=level.name.lower()): sum(each.severity is level for each in problems) for level in _LEVELS}
+    counts[label(severity="unknown")] = int(status == UNKNOWN or (report is not None and report.is_partial))
+    about = "The number of problems, without their effects. An incomplete examination is one of unknown severity."
+    text += _format_gauge("problems", about, counts)
     if report is None:
         return text, 0
-    problems = [each for each in report.answer.reasons if each.severity]
-    counts = {
-        _format_labels(severity=level.name.lower()): sum(each.severity is level for each in problems)
-        for level in _LEVELS
-    }
-    text += _format_gauge("problems", "The number of problems, without their effects.", counts)
     details = Counter(
-        _format_labels(
+        label(
             cause=each.cause,
             severity=each.severity.name.lower(),
             stream=each.stream,
             consumer=each.consumer,
-            server=",".join(each.servers),
+            affected_servers=",".join(each.servers),
         )
         for each in problems
     )
     text += _format_gauge("problem", "The problems, by their cause and their place.", dict(details))
-    text += _format_gauge("unseen", "The number of things that could not be read.", {"": len(report.unseen)})
+    text += _format_gauge("unseen", "The number of things that could not be read.", {label(): len(report.unseen)})
     if report.scope:
-        text += _format_gauge("streams", "The number of examined streams.", {"": report.streams})
-        text += _format_gauge("consumers", "The number of examined consumers.", {"": report.consumers})
+        text += _format_gauge("streams", "The number of examined streams.", {label(): report.streams})
+        text += _format_gauge("consumers", "The number of examined consumers.", {label(): report.consumers})
     return text, 0
 
 
@@ -95,4 +106,5 @@ def _format_labels(**labels: str) -> str:
     escaped = {
         name: escape_control_chars(value).replace("\\", "\\\\").replace('"', '\\"') for name, value in labels.items()
     }
-    return "{" + ",".join(f'{name}="{value}"' for name, value in escaped.items() if value) + "}"
+    listed = ",".join(f'{name}="{value}"' for name, value in escaped.items() if value)
+    return listed and f"{{{listed}}}"

@@ -9,11 +9,13 @@ from refjs.core.api_json.delivery_requests import decode_nak_delay
 from refjs.core.consumer.consumer import ack_wait_of
 from refjs.core.jetstream.consumers import acks
 from refjs.core.types.config import ConsumerConfig
+from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import Seq
 from refjs.core.wire.client import MsgReceived
 from refjs.diagnosis import ack_mistakes, advice, consumer_log
 from refjs.diagnosis.advice import ACK_SOONER
 from refjs.diagnosis.causes import Severity
+from refjs.diagnosis.fixes import format_command
 from refjs.diagnosis.phrases import backtick, describe_duration, printable
 from refjs.diagnosis.record import Decision, single_seq_ranges
 from refjs.explain.live.fields import Fields
@@ -128,31 +130,27 @@ class HeardConsumer:
         )
         if config.deliver_subject:
             self._record_pull_rejection("push based", "it is a push consumer")
-        for field, setting, limit, status in (
-            ("batch", "max_batch", config.max_batch, "MaxRequestBatch"),
-            ("expires", "max_expires", config.max_expires, "MaxRequestExpires"),
-            ("max_bytes", "max_bytes", config.max_bytes, "MaxRequestMaxBytes"),
+        for field, setting, limit, status, flag in (
+            ("batch", "max_batch", config.max_batch, "MaxRequestBatch", "--max-pull-batch"),
+            ("expires", "max_expires", config.max_expires, "MaxRequestExpires", "--max-pull-expire"),
+            ("max_bytes", "max_bytes", config.max_bytes, "MaxRequestMaxBytes", "--max-pull-bytes"),
         ):
-            if 0 < limit < request.get_integer(field):
+            if 0 < limit < (wanted := request.get_integer(field)):
                 show = describe_duration if field == "expires" else str
-                self._record_pull_rejection(
-                    status,
-                    (
-                        f"its `{field}` ({show(request.get_integer(field))}) "
-                        f"exceeds the consumer's `{setting}` ({show(limit)})"
-                    ),
-                )
+                why = f"its `{field}` ({show(wanted)}) exceeds the consumer's `{setting}` ({show(limit)})"
+                # Clients derive ``expires`` from a deadline, so it varies a little.
+                value = format_duration(2 * wanted) if field == "expires" else wanted
+                self._record_pull_rejection(status, why, f"{flag}={value}")
         if config.priority_groups and request.get_string("group") not in config.priority_groups:
             self._record_pull_rejection("Bad Request", "it names none of the consumer's priority groups")
 
-    def _record_pull_rejection(self, status: str, why: str) -> None:
+    def _record_pull_rejection(self, status: str, why: str, flag: str = "") -> None:
         said = f"A pull request to consumer {backtick(self._name)} was rejected, because {why}."
         rule, change = advice.advice_for_pull_status(status) or ("", "")
-        self.record_event(
-            Decision("pull_rejected", said, rule, change).mark_as_inferred(
-                "The request was heard, but not its response."
-            )
-        )
+        found = Decision("pull_rejected", said, rule, change)
+        if flag and self.config.durable_name:
+            found.command = format_command("consumer edit", [self._stream, self._name], flag)
+        self.record_event(found.mark_as_inferred("The request was heard, but not its response."))
 
     def record_inferred_events(self, later: LiveFacts) -> None:
         """Record the naks that only advisories reported, and a pull request without room for the next message."""

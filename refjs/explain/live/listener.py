@@ -80,7 +80,8 @@ class Listener:
 
     def add_final_findings(self, later: LiveFacts) -> None:
         """Add what follows from comparing the traffic with the ``later`` state, and what could not be heard."""
-        later.unseen |= self._facts.unseen
+        # The later examination reads everything again, so its verdict does not depend on the earlier one.
+        later.unseen = dict.fromkeys(self._facts.unseen, False) | later.unseen
         if self._reader.denied:
             later.record_unavailable_fact(
                 "all traffic", f"the login may not subscribe to {join_first_few(map(backtick, self._reader.denied))}"

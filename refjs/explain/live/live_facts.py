@@ -4,55 +4,64 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import cached_property
 from itertools import count
 from typing import Final, NamedTuple, final
 
 from refjs.core.subject.grammar import matches
-from refjs.core.types.config import ConsumerConfig, StreamConfig, StreamSource
+from refjs.core.types.config import StreamConfig, StreamSource
 from refjs.core.types.units import SECOND, Nanos, Seq
-from refjs.diagnosis.about_origins import find_domain
+from refjs.diagnosis.about_blockers import has_stood_still
+from refjs.diagnosis.about_origins import find_domain, list_origin_filters
 from refjs.diagnosis.about_repeats import count_lifetime_repeats
 from refjs.diagnosis.facts import (
     ClientCounts,
     ConsumerFacts,
-    Contents,
     Facts,
     MessageFacts,
-    Origin,
     OriginProbe,
-    Replicas,
+    SlowClient,
     StreamFacts,
     Subscription,
     UnseenError,
 )
 from refjs.diagnosis.phrases import backtick, join_first_few, printable
 from refjs.diagnosis.record import Decision, Record
-from refjs.diagnosis.servers import explain_lost_quorum
 from refjs.explain.live import server_rules
 from refjs.explain.live.census import Census
 from refjs.explain.live.fields import Fields
+from refjs.explain.live.live_stream import LiveStream, read_message
+from refjs.explain.live.memory import Memory
 from refjs.explain.live.monitoring import Monitoring, Reports
-from refjs.explain.live.reader import API, CLIENT_NAME, NoRespondersError, NoResponseError, Read, RequestError
+from refjs.explain.live.origin_watch import watch_origins
+from refjs.explain.live.reader import (
+    API,
+    CLIENT_NAME,
+    Call,
+    NoRespondersError,
+    NoResponseError,
+    OutOfTimeError,
+    Read,
+    RequestError,
+)
+from refjs.explain.live.second_look import NOT_FOUND, Names, await_leaders, lacks_leader
 
 _MESSAGES_MAX: Final = 2_000
 _BYTES_MAX: Final = 64 << 20
 """One examination reads at most this many messages, and this many bytes of them."""
-_SUBJECTS_MAX: Final = 10_000
-"""Listing more subjects than this would be too much work for a production server."""
 _FAILURES_MAX: Final = 20
 """An API endpoint is no longer used after this many consecutive failures. A timeout counts as five failures."""
 _TIMEOUT_WEIGHT: Final = 5
-_NOT_FOUND: Final = (10014, 10037, 10059)
-_UNAVAILABLE: Final = (10008, 10118, 10194)
+_OFFLINE_WITH_REASON: Final = 10194
+_UNAVAILABLE: Final = (10008, 10118, _OFFLINE_WITH_REASON)
 _NOT_ENABLED: Final = (10039, 10076)
-_FIRST_ELECTION: Final = 10 * SECOND
 _SAMPLE_INTERVAL: Final = 2 * SECOND
 _RECENT: Final = 60 * SECOND
-_RETRIED_MAX: Final = 8
-"""The number of unlisted streams that are requested again, to learn from a new leader which server is missing."""
+_PAGE: Final = 256
+_PAGES_AHEAD_MAX: Final = 16
+"""The pages of a list that are requested at once, because a cluster delays each of them while a server is missing."""
 _METADATA: Final = "."
 """The key of the metadata group among the Raft groups, which is not a valid name of a stream."""
 
@@ -68,22 +77,17 @@ class Observer(NamedTuple):
 class LiveFacts(Facts):
     """One examination of the account of a login. ``record`` holds what a listener has heard.
 
-    ``consumer`` is read by name, if the login may not list consumers. ``known_servers`` have answered before.
+    ``consumer`` is read by name, if the login may not list consumers.
     """
 
     is_recorded = False
 
-    def __init__(
-        self,
-        monitoring: Monitoring,
-        record: Record | None = None,
-        consumer: str = "",
-        known_servers: Collection[str] = (),
-    ) -> None:
+    def __init__(self, monitoring: Monitoring, record: Record | None = None, consumer: str = "") -> None:
         self.record, self.consumer = record or Record(), consumer
         self.reader, self.monitoring = monitoring.own, monitoring
         self.command_start, self.observer = monitoring.command_start, Observer()
-        self.census = Census(self.reader, known_servers)
+        self.memory = monitoring.memory or Memory()
+        self.census = Census(self.reader)
         self._reports = Reports(monitoring, lambda: self.census.answered)
         self.max_payload = self.reader.info.get_integer("max_payload")
         self._login = monitoring.read_login()
@@ -92,23 +96,31 @@ class LiveFacts(Facts):
         self.is_local = api in (API, f"$JS.{own_domain}.API")
         """Whether the JetStream API is that of the connection's own account and domain."""
         self.domain = own_domain if self.is_local else find_domain(api)
-        self.earlier: LiveFacts | None = None
-        """An earlier examination, whose consumers serve as the first sample."""
-        self._prefetched: dict[tuple[Read, str], Fields | RequestError] = {}
+        self.api_level = self.reader.info.get_integer("api_lvl") if self.is_local else 0
+        self.has_listened = False
+        self.offline_reasons: dict[Names, str] = {}
+        """The reasons that the server states for the streams and consumers that it has not started."""
+        self._prefetched: dict[tuple[Read, str, object], Call | Fields | RequestError] = {}
+        self._stream_count, self._has_judged_servers, self._has_metadata_report = 0, False, False
+        self._unreadable_apis = set[str]()
         self._probes: dict[tuple[str, str], OriginProbe] = {}
         self._sampled, self._undecodable, self._metadata_peers = set[str](), set[str](), set[str]()
         self._is_leaderless, self._sees_all_connections = False, True
         self.unseen: dict[str, bool] = {}
         """A sentence for each thing that could not be seen, and whether the verdict depends on it."""
-        self._streams: dict[str, _LiveStream | None] = {}
+        self._streams: dict[str, LiveStream | None] = {}
         self._is_listed, self._bytes = False, 0
         self._sent, self._failures = Counter[Read](), Counter[Read]()
         self._clock_offset = time.time_ns() - self.reader.link.now()
 
     def record_unavailable_fact(self, what: str, why: object, *, is_essential: bool = False) -> UnseenError:
         """Remember that something could not be seen, and return the error for the rule that needs it."""
-        self.unseen[f"Could not see {what}: {why}."] = is_essential
+        key = f"Could not see {what}: {why}."
+        self.unseen[key] = self.unseen.get(key, False) or is_essential or isinstance(why, OutOfTimeError)
         return UnseenError()
+
+    def note_missing_evidence(self, what: str, why: str) -> None:
+        self.record_unavailable_fact(what, why, is_essential=True)
 
     def fetch_api_response(self, what: str, kind: Read, *names: str, **body: object) -> Fields:
         """Return a response, which is empty if the thing does not exist. Raise ``UnseenError`` on any other error."""
@@ -116,12 +128,13 @@ class LiveFacts(Facts):
         self._sent[kind] += 1
         if kind is Read.MESSAGE and (self._sent[kind] > _MESSAGES_MAX or self._bytes > _BYTES_MAX):
             raise self.record_unavailable_fact("further messages", "one examination reads only a limited amount")
-        response = self._prefetched.pop((kind, "".join(names)), None)
+        response = self._prefetched.pop((kind, "".join(names), body.get("offset")), None)
         if response is None and self._failures[kind] >= _FAILURES_MAX:
             raise UnseenError
         try:
             if isinstance(response, RequestError):
                 raise response
+            response = self.reader.finish_call(response) if isinstance(response, Call) else response
             response = self.reader.request(kind, *names, api="", **body) if response is None else response
         except RequestError as error:
             self._failures[kind] += _TIMEOUT_WEIGHT if isinstance(error, NoResponseError) else 1
@@ -129,8 +142,10 @@ class LiveFacts(Facts):
         self._failures[kind], err_code = 0, response["error"].get_integer("err_code")
         self._is_leaderless |= kind is Read.STREAMS and err_code == server_rules.NO_META_LEADER
         self._bytes += len(response["message"].get_string("data"))
-        if err_code in _NOT_FOUND:
+        if err_code in NOT_FOUND:
             return Fields()
+        if kind is Read.STREAM and err_code == _OFFLINE_WITH_REASON:
+            self.offline_reasons[names] = response["error"].get_string("description").partition(": ")[2]
         if (response["error"] or not response) and not (
             kind is Read.STREAM and is_essential and err_code in _UNAVAILABLE
         ):
@@ -138,12 +153,19 @@ class LiveFacts(Facts):
             raise self.record_unavailable_fact(what, why, is_essential=is_essential)
         return response
 
-    def iter_paged_list_items(self, field: str, kind: Read, *names: str) -> Iterator[tuple[str, Fields]]:
+    def iter_paged_list_items(self, field: str, kind: Read, *names: str, total: int) -> Iterator[tuple[str, Fields]]:
         """Yield the name and the info of each item of a list. The info is empty if the item's server did not answer."""
         offset, seen = 0, set[str]()
+        with suppress(RequestError):
+            for ahead in range(_PAGE, total if self.reader.is_clustered else 0, _PAGE)[:_PAGES_AHEAD_MAX]:
+                self._prefetched[kind, "".join(names), ahead] = self.reader.start_call(
+                    kind, *names, api="", offset=ahead
+                )
         while True:
             page = self.fetch_api_response(f"the {field}", kind, *names, offset=offset)
-            items = dict.fromkeys([*page.get_strings("missing"), *map(printable, page["offline"].raw)], Fields())
+            reasons = {printable(name): page["offline"].get_string(name) for name in page["offline"].raw}
+            self.offline_reasons |= {(*names, name): reason for name, reason in reasons.items()}
+            items = dict.fromkeys([*page.get_strings("missing"), *reasons], Fields())
             items |= {
                 each.get_string("name") or each["config"].get_string("name"): each
                 for each in page.get_object_array(field)
@@ -154,6 +176,13 @@ class LiveFacts(Facts):
             offset += min(len(items), page.get_integer("limit") or len(items))
             if not fresh or offset >= page.get_integer("total"):
                 return
+
+    def close(self) -> None:
+        """End the requests whose responses are still awaited, if the connection outlives the examination."""
+        self.census.close()
+        for each in self._prefetched.values():
+            if isinstance(each, Call):
+                self.reader.end_call(each)
 
     def now(self) -> Nanos:
         return self.reader.link.now() + self._clock_offset
@@ -166,8 +195,9 @@ class LiveFacts(Facts):
             if self._lacks_meta_leader():
                 self._add_streams({})
                 raise self.record_unavailable_fact("the streams", "there is no metadata leader", is_essential=True)
-            infos = dict(self.iter_paged_list_items("streams", Read.STREAMS))
+            infos = dict(self.iter_paged_list_items("streams", Read.STREAMS, total=self._stream_count))
             self._add_streams({name: info for name, info in infos.items() if not self._streams.get(name)})
+            self.memory.note_all_streams(account, {*filter(self._streams.get, infos), *self._undecodable})
             self._is_listed = True
         return [each for name in sorted(self._streams) if (each := self._streams[name]) is not None]
 
@@ -184,7 +214,7 @@ class LiveFacts(Facts):
                 self.unseen = unseen
             else:
                 self._streams[name] = None
-                if info["error"]:
+                if info["error"] and (name,) not in self.offline_reasons:
                     with suppress(UnseenError):  # Other streams may show which server is down.
                         self.list_streams(account)
                 if info and not self._streams[name]:
@@ -205,35 +235,51 @@ class LiveFacts(Facts):
             infos.update(found)
             return found | (self._read_metadata_group(self._reports.read_varz()) if _METADATA in names else {})
 
-        was_known = bool(self.census.silent)
-        self.census.add_responders(each.get_string("server_name") for each in self.servers)
-        self.census.judge(infos | self._read_metadata_group(self.servers), read_again)
-        if (missing := [name for name, info in infos.items() if not info][:_RETRIED_MAX]) and not self.census.silent:
-            self.census.judge(self._await_new_leaders(missing, read_again), read_again)
-        if self.census.silent and not was_known and (finding := self.explain_silent_servers()):
+        census, was_known = self.census, bool(self.census.silent)
+        census.add_responders(each.get_string("server_name") for each in self.servers)
+        census.judge(infos | self._read_metadata_group(self.servers), read_again)
+        self._call_expected_servers()
+        settled = self.confirm_missing_leaders({(name,): info for name, info in infos.items()})
+        for (name,), info in settled.items():
+            if info:
+                infos[name] = info
+            else:
+                del infos[name]
+        census.judge({name: info for (name,), info in settled.items() if info}, read_again)
+        for name in [name for name, info in infos.items() if not info and (name,) not in self.offline_reasons]:
+            if len(holders := self.memory.list_holders(name)) == 1 and self.is_local:
+                census.add_silent_holder(holders[0])
+        if census.silent and not was_known and (finding := self.explain_silent_servers()):
             self.observer.on_silent_servers(finding)
+        self.memory.note_starts(census.list_starts() if self.is_local else {})
         for name, info in infos.items():
             if (config := info["config"].as_stream_config() if info else StreamConfig(name=name)) is None:
                 self._undecodable.add(name)
                 why = "its configuration has an unknown value"
                 self.record_unavailable_fact(f"stream {backtick(name)}", why, is_essential=True)
             else:
-                self._streams[name] = _LiveStream(self, config, info)
+                self._streams[name] = stream = LiveStream(self, config, info)
+                self.memory.note_stream(stream)
 
-    def _await_new_leaders(
-        self, names: list[str], read_again: Callable[[Collection[str]], dict[str, Fields]]
-    ) -> dict[str, Fields]:
-        """Ask for streams until one of them answers, because their servers may be holding an election."""
-        usual = self.reader.settings
-        deadline, found = self.reader.link.now() + usual.timeout, dict[str, Fields]()
-        self.reader.settings = usual._replace(timeout=min(usual.timeout, SECOND))
-        try:
-            while self.reader.is_clustered and not found and (began := self.reader.link.now()) < deadline:
-                found = read_again(names)
-                self.reader.receive_until(0 if found else began + SECOND - self.reader.link.now())
-        finally:
-            self.reader.settings = usual
-        return found
+    def _call_expected_servers(self) -> None:
+        """Judge the servers that no Raft group names, but that have answered before or that a report counts."""
+        self._has_judged_servers = True
+        leaders = {each["jetstream"]["meta"].get_string("leader") for each in self.servers}
+        members = self._metadata_peers | leaders if self._has_metadata_report else ()
+        self.census.update_known_servers(self.memory.servers, members)
+        if not self.census.call_known_servers() and not members:
+            sizes = [each["jetstream"]["meta"].get_integer("cluster_size") for each in self.servers]
+            self.census.expect_servers(max(sizes, default=0))
+
+    def confirm_missing_leaders(self, infos: dict[Names, Fields]) -> dict[Names, Fields]:
+        """Return newer infos for what lacks a leader for no known reason. An empty info means that it was deleted."""
+        doubtful = [names for names, info in infos.items() if lacks_leader(info) and names not in self.offline_reasons]
+        if not doubtful or self.census.has_missing_server:
+            return {}
+        if self.reader.is_out_of_time:
+            what = "whether streams or consumers without a leader are only being created or deleted"
+            raise self.record_unavailable_fact(what, OutOfTimeError())
+        return await_leaders(self.reader, doubtful, self.census.misses_follower)
 
     def _read_metadata_group(self, reports: list[Fields]) -> dict[str, Fields]:
         """Return the metadata group in the form of a stream's info. Only its leader knows the state of the others."""
@@ -241,61 +287,109 @@ class LiveFacts(Facts):
         own = [group for name, group in groups.items() if group and group.get_string("leader") == name]
         leaders = {group.get_string("leader") for group in groups.values()} - {""}
         group = own[0].raw if own else {"replicas": [{"name": name} for name in sorted(leaders)]}
+        self._has_metadata_report |= bool(own)
         self._metadata_peers |= {each.get_string("name") for each in Fields(group).get_object_array("replicas")}
         return {_METADATA: Fields({"cluster": group})} if leaders else {}
 
-    def sample_consumers(self, streams: list[StreamFacts]) -> None:
+    def sample_progress(self, streams: list[StreamFacts]) -> None:
         fresh = [
             stream
             for each in streams
             if each.config.name not in self._sampled and (stream := self._streams.get(each.config.name)) is not None
         ]
         self._sampled.update(each.config.name for each in fresh)
-        self._prefetch_consumers([each for each in fresh if each.latest_consumers is None])
-        repeating = []
+        self._read_consumers(fresh)
+        sampled_at, doubtful = self.reader.link.now(), []
         for stream in fresh:
             with suppress(UnseenError):
-                before = self.earlier and self.earlier._streams.get(stream.config.name)  # noqa: SLF001 - of this class
-                consumers = stream.consumers.values()
-                _attach_earlier_samples(consumers, (before and before.latest_consumers) or [])
-                repeating += [stream] if any(map(_needs_second_sample, consumers)) else []
-        if repeating:
-            self.reader.receive_until(_SAMPLE_INTERVAL)
-            self._prefetch_consumers(repeating)
-        for stream in repeating:
-            with suppress(UnseenError):
-                later = stream.list_consumers()
-                _attach_earlier_samples(later, stream.consumers.values())
-                stream.consumers = {each.name: each for each in later}
+                doubtful += [stream] if any(map(_needs_second_sample, stream.consumers.values())) else []
+        self._watch_origins(fresh)
+        if doubtful:
+            self.reader.receive_until(sampled_at + _SAMPLE_INTERVAL - self.reader.link.now())
+            self._read_consumers(doubtful)
 
-    def _prefetch_consumers(self, streams: list[_LiveStream]) -> None:
+    def _watch_origins(self, streams: list[LiveStream]) -> None:
+        changed, unproven = watch_origins(self, self.reader, streams)
+        self._streams |= dict.fromkeys(changed)
+        if created := {name: info for name, info in changed.items() if info}:
+            self._add_streams(created)
+        if unproven:
+            what = f"whether the mirrors and sources of {join_first_few(map(backtick, unproven))} advance"
+            why = OutOfTimeError() if self.reader.is_out_of_time else "their info could not be read again"
+            self.record_unavailable_fact(what, why, is_essential=True)
+
+    def _read_consumers(self, streams: list[LiveStream]) -> None:
+        """Read the consumers of all streams at once, and then ask at once for those that lack a leader."""
         names, sent = [each.config.name for each in streams if each.may_have_consumers], count(1)
         responses = self.reader.request_each(
             Read.CONSUMERS, names, lambda: self.observer.on_progress(next(sent), len(names)), offset=0
         )
-        self._prefetched |= {(Read.CONSUMERS, name): each for name, each in responses.items()}
+        self._prefetched |= {(Read.CONSUMERS, name, 0): each for name, each in responses.items()}
+        listed: dict[LiveStream, dict[Names, Fields]] = {}
+        for stream in streams:
+            with suppress(UnseenError):
+                listed[stream] = stream.read_consumer_infos()
+        try:
+            newer = self.confirm_missing_leaders({key: info for each in listed.values() for key, info in each.items()})
+        except UnseenError:
+            newer = {key: Fields() for each in listed.values() for key, info in each.items() if lacks_leader(info)}
+        for stream, infos in listed.items():
+            stream.consumers = {each.name: each for each in stream.build_consumers(infos, newer)}
 
     def explain_silent_servers(self) -> Decision | None:
-        has_missing_stream = any(not each.is_readable for each in self._streams.values() if each)
+        has_missing_stream = any(
+            each.outage[0].cause == "replicas_down" for each in self._streams.values() if each and each.outage
+        )
         return self.census.explain(is_something_missing=self.is_local and (has_missing_stream or self._is_leaderless))
 
     def has_outage(self) -> bool:
         """Return whether servers or streams have been found not to answer."""
         return bool(
-            self.census.silent or self._is_leaderless or any(each and each.outage for each in self._streams.values())
+            self.census.has_missing_server
+            or self._is_leaderless
+            or any(each and each.outage for each in self._streams.values())
         )
 
     def probe_origin(self, api: str, name: str) -> OriginProbe:
         if self.is_local and not self._probes.keys() & {(api, name), (api, "")}:
             try:
                 error = self.reader.request(Read.STREAM, name, api=api)["error"].get_integer("err_code")
-                self._probes[api, name] = OriginProbe.STREAM_MISSING if error in _NOT_FOUND else OriginProbe.UNKNOWN
+                self._probes[api, name] = OriginProbe.STREAM_MISSING if error in NOT_FOUND else OriginProbe.UNKNOWN
             except NoResponseError, NoRespondersError:
                 self._probes[api, ""] = OriginProbe.DOMAIN_UNREACHABLE
             except RequestError as error:
                 self._probes[api, ""] = OriginProbe.UNKNOWN
                 self.record_unavailable_fact("another domain", error)
         return self._probes.get((api, name)) or self._probes.get((api, ""), OriginProbe.UNKNOWN)
+
+    def find_next_in_external_origin(self, source: StreamSource, seq: Seq) -> MessageFacts | None:
+        api, found = source.external.api if source.external else "", list[MessageFacts]()
+        if not self.is_local or api in self._unreadable_apis or self._bytes > _BYTES_MAX:
+            raise UnseenError
+        for subject in list_origin_filters(source) or [b">"]:
+            try:
+                call = self.reader.start_call(
+                    Read.MESSAGE, source.name, api=api, seq=seq, next_by_subj=subject.decode()
+                )
+                call.timeout = min(call.timeout, SECOND)
+                response = self.reader.finish_call(call)
+            except RequestError:  # Many accounts import only the part of an API that a mirror needs.
+                self._unreadable_apis.add(api)
+                raise UnseenError from None
+            self._bytes += len(response["message"].get_string("data"))
+            found += filter(None, [read_message(response["message"])])
+        return min(found, default=None)
+
+    def list_losses(self) -> list[Decision]:
+        return self.memory.list_losses()
+
+    @cached_property
+    def _slow_clients(self) -> list[SlowClient]:
+        limits = [each.get_integer("max_pending") for each in self.servers]
+        return server_rules.list_slow_clients(self._closed_connections, min(filter(None, limits), default=0))
+
+    def list_slow_clients(self) -> list[SlowClient]:
+        return self._slow_clients
 
     def may_publish(self, subject: bytes) -> bool:
         rule = self._login["permissions"]["publish"]
@@ -365,7 +459,7 @@ class LiveFacts(Facts):
         return self._subscriptions
 
     @cached_property
-    def _find_account_problems(self) -> list[Decision]:
+    def _find_account_problems(self) -> list[Decision | server_rules.FullStorage]:
         try:
             info = self._read_account_info()
         except NoRespondersError as error:
@@ -376,7 +470,7 @@ class LiveFacts(Facts):
                 else []
             )
         except RequestError as error:
-            self.record_unavailable_fact("the account's limits", error)
+            self.record_unavailable_fact("the account's limits", error, is_essential=True)
             self._is_leaderless = isinstance(error, NoResponseError) and self.is_local and self.census.is_alone()
             return (
                 [server_rules.explain_missing_meta_leader().mark_as_inferred(f"{error}.")]
@@ -386,11 +480,14 @@ class LiveFacts(Facts):
         self._is_leaderless = info["error"].get_integer("err_code") == server_rules.NO_META_LEADER
         if info["error"].get_integer("err_code") in _NOT_ENABLED:
             return [server_rules.explain_missing_jetstream(printable(info["error"].get_string("description")))]
+        tiers = [info["tiers"][name] for name in info["tiers"].raw]
+        self._stream_count = info.get_integer("streams") or sum(each.get_integer("streams") for each in tiers)
         return server_rules.find_account_problems(info)
 
     def _read_account_info(self) -> Fields:
         """Return the account's info. Wait for the election of a metadata leader, unless no other server answers."""
-        deadline = self.reader.link.now() + self.reader.settings.timeout * 3 // 2
+        settings, now = self.reader.settings, self.reader.link.now()
+        deadline = now + settings.limit_wait(settings.timeout * 3 // 2, now)
         while True:
             try:
                 info = self.reader.request(Read.ACCOUNT)
@@ -402,18 +499,31 @@ class LiveFacts(Facts):
                     raise
 
     def _is_wait_over(self, deadline: Nanos) -> bool:
-        return not self.reader.is_clustered or self.reader.link.now() > deadline or self.census.is_alone()
+        return not self.reader.is_clustered or self.reader.link.now() >= deadline or self.census.is_alone()
 
     def _lacks_meta_leader(self) -> bool:
-        return any(each.cause == "no_meta_leader" for each in self._find_account_problems)
+        return self._has_account_problem("no_meta_leader")
+
+    def _has_account_problem(self, cause: str) -> bool:
+        return any(isinstance(each, Decision) and each.cause == cause for each in self._find_account_problems)
 
     @cached_property
-    def _find_server_problems(self) -> list[Decision]:
+    def _find_server_problems(self) -> list[Decision | server_rules.FullStorage]:
         found = [each for server in self.servers for each in server_rules.find_varz_problems(server)]
-        return found + server_rules.explain_closed_connections(self._closed_connections, self.now())
+        return found + server_rules.explain_closed_connections(
+            self._closed_connections, self.now(), self.reader.settings.inbox
+        )
 
     def server_conditions(self) -> list[Decision]:
-        found = self._find_account_problems + self._find_server_problems
+        if not self._has_judged_servers:
+            self._add_streams({})
+        streams = [each for each in self._streams.values() if each and not each.outage]
+        found = [
+            each.explain(streams) if isinstance(each, server_rules.FullStorage) else each
+            for each in self._find_account_problems + self._find_server_problems
+        ]
+        if self.census.has_missing_server and (outage := self.explain_silent_servers()):
+            found.append(outage)
         if self._is_leaderless and not any(each.cause == "no_meta_leader" for each in found):
             found.append(server_rules.explain_missing_meta_leader())
         if absent := tuple(sorted(self._metadata_peers & (self.census.silent.keys() | self.census.offline))):
@@ -423,163 +533,10 @@ class LiveFacts(Facts):
         return found
 
     def has_lost_jetstream(self) -> bool:
-        return any(each.cause == "no_jetstream" for each in self._find_account_problems)
-
-
-@final
-class _LiveStream(StreamFacts):
-    def __init__(self, facts: LiveFacts, config: StreamConfig, info: Fields) -> None:
-        self._facts, self._state = facts, info["state"]
-        self._messages: dict[str, MessageFacts | None] = {}
-        self._is_unlistable = False
-        self.latest_consumers: list[ConsumerFacts] | None = None
-        state, replicas = self._state, facts.census.describe_replicas(config.name, info["cluster"])
-        messages, size, first, last = map(state.get_integer, ("messages", "bytes", "first_seq", "last_seq"))
-        contents = Contents(
-            messages, size, first, last, state.get_timestamp("first_ts"), state.get_timestamp("last_ts")
-        )
-        reports = [info["mirror"], *info.get_object_array("sources")]
-        origins = [_build_origin(source, reports) for source in (config.mirror, *config.sources) if source is not None]
-        # If all of a stream's servers are offline, the metadata leader answers with an empty state.
-        is_readable = bool(info) and not 0 < config.num_replicas <= len(replicas.offline)
-        outage = _explain_outage(config, replicas, is_readable=is_readable)
-        super().__init__(
-            facts.account, config, info.get_timestamp("created"), contents, origins, replicas, outage, is_readable
-        )
-
-    @property
-    def may_have_consumers(self) -> bool:
-        # In a cluster, an older server counts only the consumers that it holds itself.
-        return not self.outage and bool(self._state.get_integer("consumer_count") or len(self.replicas.peers) > 1)
-
-    def list_consumers(self) -> list[ConsumerFacts]:
-        facts, stream = self._facts, self.config.name
-        if self.outage or self._is_unlistable:  # Each request would only fail.
-            raise UnseenError
-        if not self.may_have_consumers:
-            return []
-        try:
-            infos = dict(facts.iter_paged_list_items("consumers", Read.CONSUMERS, stream))
-        except UnseenError:
-            if not facts.consumer:
-                self._is_unlistable = True
-                raise
-            info = facts.fetch_api_response("a consumer", Read.CONSUMER, stream, facts.consumer)
-            infos = {facts.consumer: info} if info else {}
-        found = []
-        for name, info in infos.items():
-            if (config := info["config"].as_consumer_config() if info else ConsumerConfig()) is None:
-                facts.record_unavailable_fact(
-                    f"consumer {backtick(name)}", "its configuration has an unknown value", is_essential=True
-                )
-            else:
-                found.append(_build_consumer_facts(name, config, info, facts.now()))
-        self.latest_consumers = found
-        return found
-
-    @cached_property
-    def _subjects(self) -> dict[bytes, int]:
-        if self._state.get_integer("num_subjects") > _SUBJECTS_MAX:
-            raise self._facts.record_unavailable_fact("the subjects of a stream", f"it has more than {_SUBJECTS_MAX:,}")
-        counts = self._facts.fetch_api_response("the subjects", Read.STREAM, self.config.name, subjects_filter=">")[
-            "state"
-        ]["subjects"]
-        return {each.encode(errors="replace"): counts.get_integer(each) for each in counts.raw}
-
-    def message_counts_by_subject(self) -> dict[bytes, int]:
-        return self._subjects
-
-    def get_message(self, seq: Seq) -> MessageFacts | None:
-        return self._read_message(seq=seq) if self.contents.first_seq <= seq <= self.contents.last_seq else None
-
-    def find_next_matching_message(self, filters: list[bytes], seq: Seq) -> MessageFacts | None:
-        found = [self._read_message(seq=max(seq, 1), next_by_subj=each.decode()) for each in filters or [b">"]]
-        return min(filter(None, found), default=None)
-
-    def find_last_on_subject(self, subject: bytes) -> MessageFacts | None:
-        return self._read_message(last_by_subj=subject.decode())
-
-    def _read_message(self, **body: object) -> MessageFacts | None:
-        if self.outage:
-            raise UnseenError
-        if (key := repr(body)) not in self._messages and self.contents.messages:
-            each = self._facts.fetch_api_response("stored messages", Read.MESSAGE, self.config.name, **body)["message"]
-            message = MessageFacts(
-                each.get_integer("seq"),
-                each.get_string("subject").encode(),
-                each.get_timestamp("time"),
-                each.get_base64_bytes("hdrs"),
-                each.get_base64_bytes("data"),
-            )
-            self._messages[key] = message if each else None
-        return self._messages.get(key)
-
-
-def _build_origin(source: StreamSource, reports: list[Fields]) -> Origin:
-    """Find the report of a source. Streams in several domains can have the same name."""
-    api = source.external.api if source.external else ""
-    own = [
-        each for each in reports if (each.get_string("name"), each["external"].get_string("api")) == (source.name, api)
-    ]
-    exact = [each for each in own if each.get_string("filter_subject") == source.filter_subject]
-    report = (exact or own or [Fields()])[0]
-    active = report.get_integer("active")
-    return Origin(source, report["error"].get_string("description"), active < 0, max(active, 0))
+        return self._has_account_problem("no_jetstream")
 
 
 def _needs_second_sample(consumer: ConsumerFacts) -> bool:
     is_recent = consumer.seen_at - consumer.delivered_at < _RECENT
-    return consumer.earlier is None and is_recent and bool(consumer.ack_wait and count_lifetime_repeats(consumer))
-
-
-def _attach_earlier_samples(consumers: Iterable[ConsumerFacts], samples: Iterable[ConsumerFacts]) -> None:
-    earlier = {(each.name, each.created, each.ack_wait): each for each in samples}
-    for each in consumers:
-        each.earlier = earlier.get((each.name, each.created, each.ack_wait))
-
-
-def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bool) -> list[Decision]:
-    name = backtick(config.name)
-    if not is_readable:
-        said = f"Stream {name} is unavailable: its servers are down, or it has no leader."
-        change = "Restore the servers. A stream needs three replicas to survive the failure of a server."
-        return [Decision("replicas_down", said, "CLU-RD-004", change, servers=replicas.offline)]
-    if not replicas.peers:
-        return []
-    peers = list(replicas.peers)
-    if len(peers) < config.num_replicas and not replicas.leader:
-        peers.append("")  # A server that answers without a leader may omit itself from the replicas.
-    lost = explain_lost_quorum(config.name, peers, [each for each in peers if each not in replicas.offline])
-    if lost or replicas.leader:
-        return lost
-    return [
-        Decision(
-            "no_leader",
-            f"Stream {name} has no leader.",
-            "CLU-RD-002",
-            "Check that most of its servers can reach each other.",
-        )
-    ]
-
-
-def _build_consumer_facts(name: str, config: ConsumerConfig, info: Fields, now: Nanos) -> ConsumerFacts:
-    created, cluster = info.get_timestamp("created"), info["cluster"]
-    has_leader = bool(info) and bool(cluster.get_string("leader") or not cluster.get_object_array("replicas"))
-    return ConsumerFacts(
-        name,
-        config,
-        created,
-        info.get_timestamp("ts") or now,
-        position=info["delivered"].get_integer("stream_seq"),
-        deliveries=info["delivered"].get_integer("consumer_seq"),
-        delivered_at=info["delivered"].get_timestamp("last_active"),
-        acked_at=info["ack_floor"].get_timestamp("last_active"),
-        ack_floor=info["ack_floor"].get_integer("stream_seq"),
-        acked_deliveries=info["ack_floor"].get_integer("consumer_seq"),
-        num_pending=info.get_integer("num_pending"),
-        num_ack_pending=info.get_integer("num_ack_pending"),
-        num_redelivered=info.get_integer("num_redelivered"),
-        has_reader=bool(info.get_integer("num_waiting") or info.get_integer("push_bound")) if has_leader else None,
-        num_waiting=info.get_integer("num_waiting"),
-        leader_changed_at=since if (since := cluster.get_timestamp("leader_since")) > created + _FIRST_ELECTION else 0,
-    )
+    is_repeating = is_recent and bool(consumer.ack_wait and count_lifetime_repeats(consumer))
+    return consumer.earlier is None and (is_repeating or (bool(consumer.has_reader) and has_stood_still(consumer)))

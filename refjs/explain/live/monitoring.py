@@ -19,7 +19,8 @@ from refjs.conform.connections.redaction import redact_url
 from refjs.core.types.units import SECOND
 from refjs.diagnosis.phrases import printable
 from refjs.explain.live.fields import Fields
-from refjs.explain.live.reader import Read, Reader, RequestError
+from refjs.explain.live.memory import Memory
+from refjs.explain.live.reader import OutOfTimeError, Read, Reader, RequestError
 from refjs.explain.live.transport import Route
 
 _PAGE_MAX: Final = 64 << 20
@@ -38,6 +39,8 @@ class Monitoring(NamedTuple):
     command_start: str = "nats"
     """The start of a ``nats`` command that reaches the same server as ``own``."""
     label: str = ""
+    memory: Memory | None = None
+    """What earlier examinations have seen, if several of them belong together."""
 
     def read_login(self) -> Fields:
         """Return the account and the permissions of the login, as far as the server tells."""
@@ -83,13 +86,15 @@ class Reports:
 
     def _read_connz_page(self, account: str, offset: int, *, closed: bool) -> list[Fields]:
         sources = self._sources
-        body: dict[str, object] = {"state": _CLOSED, "sort": "stop"} if closed else {"subscriptions_detail": True}
+        body: dict[str, object] = {"subscriptions_detail": True} | (
+            {"state": _CLOSED, "sort": "stop"} if closed else {}
+        )
         page = {"offset": offset} if offset else {}
         # A server does not name the global account in the record of a closed connection.
         owner = {} if closed and account == "$G" else {"acc": account}
         if account and sources.system is not None:
             return self._request_reports(sources.system, Read.CONNZ, {**body, **page, **owner})
-        query = {"state": "closed", "sort": "stop"} if closed else {"subs": "detail"}
+        query = {"subs": "detail"} | ({"state": "closed", "sort": "stop"} if closed else {})
         reports = self._fetch_from_all_urls(f"connz?{urlencode({**query, **page, **owner})}") if account else []
         if len(reports) < max(len(self._list_servers()), 1):
             try:
@@ -110,10 +115,14 @@ class Reports:
         raise RequestError("the server did not send the report")
 
     def _fetch_from_all_urls(self, page: str) -> list[Fields]:
-        reports = []
+        reports, own = [], self._sources.own
         for url in [each for each in self._sources.urls if each not in self.errors]:
+            # A server that hangs must leave time for the others.
+            if not (wait := own.settings.limit_wait(own.settings.timeout, own.link.now(), share=3)):
+                self.errors[url] = OutOfTimeError()
+                continue
             try:
-                reports.append(_fetch_page(url, page, self._sources.route, self._sources.own.settings.timeout / SECOND))
+                reports.append(_fetch_page(url, page, self._sources.route, wait / SECOND))
             except (OSError, ValueError, http.client.HTTPException, TargetError) as error:
                 why = _describe_http_error(error)
                 self.errors[url] = RequestError(

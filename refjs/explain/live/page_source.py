@@ -51,8 +51,6 @@ class PageSource:
         self._failure = ""
         self._started_at, self._cost = float("-inf"), 0.0
         self._called_at = float("-inf")
-        self._servers: set[str] = set()
-        """The servers that have answered since the page was started."""
 
     def close(self) -> None:
         """Close the connection."""
@@ -78,8 +76,8 @@ class PageSource:
                 self._sources = self._sources or self._stack.enter_context(self._open_sources())
                 self._sources.own.flush()  # On a dead connection, each request would time out separately.
                 if self._latest is not None:
-                    self._latest.facts.census.close()
-                facts = LiveFacts(self._sources, known_servers=self._servers)
+                    self._latest.facts.close()
+                facts = LiveFacts(self._sources)
                 self._latest = _Examination(facts, shows_payloads=self._shows_payloads)
             if self._latest is not None:
                 reply = self._latest.get_or_build_reply(name, fields)
@@ -97,7 +95,6 @@ class PageSource:
             return now - self._called_at < _SAME_POLL_SECONDS
         if not is_due and now - self._called_at < _ROLL_CALL_SECONDS:
             return False
-        self._servers |= latest.facts.census.answered
         with closing(Census(self._sources.own, latest.facts.census.answered)) as census:
             if census.call_known_servers() and (finding := census.explain(is_something_missing=False)):
                 latest.warning, self._started_at = replace(finding, at=latest.facts.now()), float("-inf")
@@ -112,9 +109,10 @@ class PageSource:
         return max(_INTERVAL_SECONDS, _COST_FACTOR * self._cost)
 
     def _on_connection_lost(self, error: TargetError) -> None:
+        has_other_servers = self._sources is not None and self._sources.own.is_clustered
         self.close()
         self._failure = f"The connection to the server is lost. The page reconnects by itself.\n{error}"
-        self._started_at, self._cost = self._clock(), 0.0
+        self._started_at, self._cost = float("-inf") if has_other_servers else self._clock(), 0.0
 
 
 @final

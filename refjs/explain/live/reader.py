@@ -30,6 +30,8 @@ _WINDOW: Final = 32
 _WINDOW_WAIT: Final = SECOND // 4
 """A request waits for the response to the request ``_WINDOW`` places before it, until that one is this old."""
 _BURSTS_PER_SECOND: Final = 20
+_GATHERING: Final = 4 * SECOND
+"""A cluster waits this long for a missing server before it answers a request for a list."""
 
 
 class Read(StrEnum):
@@ -55,6 +57,12 @@ class Settings(NamedTuple):
     inbox: str = "_INBOX"
     rate: int = 2_000
     timeout: Nanos = 5 * SECOND
+    deadline: Nanos | None = None
+    """The time on the link's clock at which all waiting ends."""
+
+    def limit_wait(self, duration: Nanos, now: Nanos, share: int = 1) -> Nanos:
+        """Return ``duration``, or at most one of ``share`` equal parts of the time until the deadline."""
+        return duration if self.deadline is None else max(min(duration, (self.deadline - now) // share), 0)
 
 
 class RequestError(Exception):
@@ -63,6 +71,13 @@ class RequestError(Exception):
 
 class NoResponseError(RequestError):
     """A request timed out."""
+
+
+class OutOfTimeError(RequestError):
+    """The deadline came before the response, which therefore says nothing about the server."""
+
+    def __init__(self) -> None:
+        super().__init__("the time for the examination ran out (--time-limit)")
 
 
 class NoRespondersError(RequestError):
@@ -86,6 +101,7 @@ class Call:
     shown: str
     payload: bytes
     reply: bytes
+    timeout: Nanos
     sent_at: Nanos = 0
     responses: list[bytes] = field(default_factory=list)
     is_denied: bool = False
@@ -138,15 +154,20 @@ class Reader:
         """Whether the server belongs to a cluster."""
         return bool(self.info.get_string("cluster"))
 
+    @property
+    def is_out_of_time(self) -> bool:
+        """Whether the deadline has passed. No request is sent after it."""
+        return self.settings.deadline is not None and self.link.now() >= self.settings.deadline
+
     def request(self, kind: Read, *names: str, api: str = "", **body: object) -> Fields:
         """Send a request and return its response. Raise ``RequestError`` if there is none."""
         call = self.start_call(kind, *names, api=api, **body)
-        deadline = call.sent_at + self.settings.timeout
-        while self.is_clustered and not kind.startswith("$") and self.link.now() + _RESEND < deadline:
-            if self.receive_until(max(_RESEND, self.settings.timeout // 10), call.is_answered):
+        last_at = call.sent_at + self.settings.timeout - _RESEND
+        while self.is_clustered and not kind.startswith("$") and self.link.now() < last_at:
+            if self.receive_until(max(_RESEND, self.settings.timeout // 10), call.is_answered) or self.is_out_of_time:
                 break
             self._send_paced(call)
-        return self._finish_call(call, deadline)
+        return self.finish_call(call)
 
     def request_each(
         self, kind: Read, targets: Sequence[str], on_sent: Callable[[], object] = lambda: None, **body: object
@@ -163,10 +184,10 @@ class Reader:
             on_sent()
         results: dict[str, Fields | RequestError] = {}
         for _, call in calls:  # All waiting comes first, so that the time for parsing does not count as a timeout.
-            self.receive_until(call.sent_at + self.settings.timeout - self.link.now(), call.is_answered)
+            self.receive_until(call.sent_at + call.timeout - self.link.now(), call.is_answered)
         for name, call in calls:
             try:
-                results[name] = self._finish_call(call, 0)
+                results[name] = self.finish_call(call)
             except RequestError as error:
                 results[name] = error
         return results
@@ -178,7 +199,7 @@ class Reader:
         if call.list_responders():
             self.receive_until(_KNOWN_STRAGGLERS, lambda: call.list_responders().issuperset(expected))
             self.receive_until(_STRAGGLERS if self.is_clustered and len(expected) <= 1 else 0)
-        self._finish_call(call, 0)
+        self.finish_call(call)
         return [Fields.from_json(each) for each in call.responses]
 
     def start_call(self, kind: Read, *names: str, api: str, **body: object) -> Call:
@@ -189,7 +210,8 @@ class Reader:
         shown = backtick(".".join([*prefix, kind, *["*" for _ in names]]))
         self._count += 1
         reply, payload = f"{self._inbox}.{self._count}".encode(), json.dumps(body).encode() if body else b""
-        call = self._calls[reply] = Call(".".join([*prefix, kind, *names]), shown, payload, reply)
+        timeout = self.settings.timeout + (_GATHERING if kind in (Read.STREAMS, Read.CONSUMERS) else 0)
+        call = self._calls[reply] = Call(".".join([*prefix, kind, *names]), shown, payload, reply, timeout)
         self._send_paced(call)
         call.sent_at = self.link.now()
         return call
@@ -204,15 +226,19 @@ class Reader:
         step = SECOND // self.settings.rate
         credit = step * (self.settings.rate // _BURSTS_PER_SECOND)
         self._next_request_at = max(self._next_request_at, self.link.now() - credit) + step
-        self.link.send(self._conn, wire.pub(call.subject.encode(errors="replace"), call.payload, call.reply))
+        if not self.is_out_of_time:
+            self.link.send(self._conn, wire.pub(call.subject.encode(errors="replace"), call.payload, call.reply))
 
-    def _finish_call(self, call: Call, deadline: Nanos) -> Fields:
-        self.receive_until(deadline - self.link.now(), call.is_answered)
+    def finish_call(self, call: Call) -> Fields:
+        """Wait for the response to a request, and return it. Raise ``RequestError`` if there is none."""
+        self.receive_until(call.sent_at + call.timeout - self.link.now(), call.is_answered)
         self.end_call(call)
         if call.is_denied:
             raise DeniedError(f"the login may not publish to {call.shown}")
+        if not call.responses and self.is_out_of_time:
+            raise OutOfTimeError
         if not call.responses:
-            raise NoResponseError(f"{call.shown} got no response within {describe_duration(self.settings.timeout)}")
+            raise NoResponseError(f"{call.shown} got no response within {describe_duration(call.timeout)}")
         if not any(call.responses):
             raise NoRespondersError(f"{call.shown} has no responders")
         return Fields.from_json(next(filter(None, call.responses)))
@@ -240,7 +266,8 @@ class Reader:
 
     def receive_until(self, duration: Nanos, is_done: Callable[[], bool] = lambda: False) -> bool:
         """Handle incoming messages until ``is_done`` or until the time is up. Return whether it is done."""
-        deadline = self.link.now() + duration
+        now = self.link.now()
+        deadline = now + self.settings.limit_wait(duration, now)
         while not is_done() and self.link.now() < deadline:
             for _, data in self.link.arrivals(deadline):
                 if data is None:

@@ -6,7 +6,8 @@ import argparse
 import os
 import re
 import shlex
-from collections.abc import Iterator
+import time
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -14,6 +15,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from refjs.conform.connections.access import (
     Access,
+    Address,
     TargetError,
     access_of,
     parse_seed_or_creds,
@@ -21,7 +23,7 @@ from refjs.conform.connections.access import (
 )
 from refjs.conform.connections.redaction import JWT, SEED, redact_url
 from refjs.conform.language import json_file
-from refjs.core.types.units import SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.diagnosis.phrases import backtick, printable
 from refjs.explain.live import secret_stores
 from refjs.explain.live.fields import Fields
@@ -68,13 +70,18 @@ class Target(NamedTuple):
     """The parts of the login that the URL cannot hold, by the names of their settings."""
     command_start: str = "nats"
     label: str = ""
+    labels: tuple[tuple[str, str], ...] = ()
+    """What tells this target from others in metrics. It is known before connecting, and holds no secret."""
+    announced: tuple[Address, ...] = ()
+    """The addresses in the URL that a server has announced, as opposed to those that the user has named."""
 
 
-def find_targets(args: argparse.Namespace) -> Iterator[Target]:
+def find_targets(args: argparse.Namespace, announced: Collection[Address] = ()) -> Iterator[Target]:
     """Yield the ways to read the flags, the variables and the context. They all have the same URL and proxy.
 
     In the first, a URL overrides the selected context, ``--context`` overrides the variables, and a login replaces a
     whole earlier login. The second is that of the ``nats`` command, which combines all of them setting by setting.
+    The ``announced`` servers follow those of the URL.
     """
     variables = {name: value for name, variable in _VARIABLES.items() if (value := os.environ.get(variable))}
     flags = {name: value for name, value in vars(args).items() if isinstance(value, str) and value}
@@ -96,13 +103,13 @@ def find_targets(args: argparse.Namespace) -> Iterator[Target]:
         own_variables = {"password": variables["password"]} if "password" in variables.keys() - context.keys() else {}
     given = _merge_connection_settings(own_variables, flags)
     first = _treat_lone_user_as_token(_merge_connection_settings(own_context, given)) | fixed
-    yield _build_target(first, args, own_name, own_context)
+    yield _build_target(first, args, own_name, own_context, announced)
     variables.pop("url", None)
     if (second := context | _treat_lone_user_as_token(variables | flags) | fixed) != first:
-        yield _build_target(second, args, name, context)
+        yield _build_target(second, args, name, context, announced)
 
 
-def find_system_target(args: argparse.Namespace, own: Target) -> Target:
+def find_system_target(args: argparse.Namespace, own: Target, announced: Collection[Address] = ()) -> Target:
     """Return the target for ``--system``, which is a URL or a context. It inherits the proxy and the TLS files."""
     is_url = ":" in args.system or "@" in args.system  # An error would quote the name of a context.
     values = {"url": args.system} if is_url else _read_nats_cli_context(args.system)
@@ -111,7 +118,7 @@ def find_system_target(args: argparse.Namespace, own: Target) -> Target:
         inherited |= {
             name: value for name, value in parse_qsl(urlsplit(own.url).query) if name in (*_TLS_FILES, "tls_first")
         }
-    return _build_target(inherited | values, args, "", {})
+    return _build_target(inherited | values, args, "", {}, announced)
 
 
 def _treat_lone_user_as_token(values: _Values) -> _Values:
@@ -129,7 +136,13 @@ def _merge_connection_settings(base: _Values, more: _Values) -> _Values:
     return base | more
 
 
-def _build_target(values: _Values, args: argparse.Namespace, context_name: str, context: _Values) -> Target:
+def _build_target(
+    values: _Values, args: argparse.Namespace, context_name: str, context: _Values, announced: Collection[Address]
+) -> Target:
+    given = values.get("url", _DEFAULT_URL)
+    named = access_of(_replace_websocket_scheme(given)[0].partition("?")[0]).addresses if announced else ()
+    if further := tuple(each for each in announced if each not in named):
+        values = values | {"url": _append_addresses(given, further)}
     url, websocket_path = _replace_websocket_scheme(values.get("url", _DEFAULT_URL))
     keys = _resolve_login(values) if "@" not in url or (values.keys() - context.keys()) & set(_LOGIN) else {}
     if "user" in keys:
@@ -143,10 +156,41 @@ def _build_target(values: _Values, args: argparse.Namespace, context_name: str, 
     url = url_with_login_and_options(url, login, options)
     query = dict(parse_qsl(urlsplit(url).query))
     route = Route(values.get("socks_proxy", ""), websocket_path, *(query.get(name, "") for name in _TLS_FILES))
-    servers = ",".join(redact_url(each) for each in _NEXT_URL.split(values.get("url", _DEFAULT_URL).strip()))
+    servers = _list_redacted_urls(values.get("url", _DEFAULT_URL))
     label = printable(servers) + (f", context {backtick(context_name)}" if context_name else "")
     start = _format_command_start(values, servers, context_name, context)
-    return Target(url, _build_settings(values, args), route, tuple(keys.items()), start, label)
+    settings = _build_settings(values, args)
+    labels = {"server": _list_redacted_urls(given), "login": _name_login(values, context_name)}
+    labels |= {"api": settings.api} if settings.api != API else {}
+    return Target(url, settings, route, tuple(keys.items()), start, label, tuple(labels.items()), further)
+
+
+def _list_redacted_urls(urls: str) -> str:
+    return ",".join(redact_url(each) for each in _NEXT_URL.split(urls.strip()))
+
+
+def _append_addresses(urls: str, addresses: tuple[Address, ...]) -> str:
+    """Return the URLs and further ones with the same scheme, and with the same path for a WebSocket."""
+    listed, mark, query = urls.strip().partition("?")
+    first = _NEXT_URL.split(listed)[0]
+    scheme = first.partition("://")[0] if "://" in first else "nats"
+    path = (found[4] or "") if (found := _WEBSOCKET_URL.fullmatch(first)) else ""
+    further = [f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}{path}" for host, port in addresses]
+    return ",".join([listed, *further]) + mark + query
+
+
+def _name_login(values: _Values, context_name: str) -> str:
+    """Return the user, the place of the credentials or the context, whichever is no secret."""
+    values = _extract_url_settings(values.get("url", "")) | values
+    user = values.get("user", "") if "password" in values else ""  # A user without a password is a token.
+    places = [values.get(name, "") for name in ("creds", "nkey")]
+    places += [
+        each for name in ("user_jwt", "token") if secret_stores.is_public_reference(each := values.get(name, ""))
+    ]
+    public = [
+        each for each in places if not (each.lower().startswith("data:") or SEED.search(each) or JWT.search(each))
+    ]
+    return next(filter(None, [user, *public]), context_name)
 
 
 def _resolve_login(values: _Values) -> _Values:
@@ -252,7 +296,7 @@ def _read_nats_cli_context(name: str) -> dict[str, str]:
         raise TargetError(
             f"The context {printable(str(path))} is not a JSON object with a `url`. Create it with `nats context add`."
         )
-    values |= {each: os.path.expandvars(values[each]) for each in _FILES if each in values}
+    values |= {each: secret_stores.expand_variables(values[each]) for each in _FILES if each in values}
     return values | ({"tls_first": "1"} if context.get_integer("tls_first") else {})
 
 
@@ -271,16 +315,20 @@ def _build_access(target: Target) -> Access:
 @contextmanager
 def connect(target: Target) -> Iterator[Reader]:
     """Connect to the first reachable server of a target. Raise ``TargetError`` if that fails."""
-    access, timeout = _build_access(target), target.settings.timeout
-    with closing(ClientLink(access, target.route)) as link:
-        patience: list[Nanos] = [min(timeout, _FAILOVER)] * (len(access.addresses) - 1)
-        for address, wait in zip(access.addresses, patience, strict=False):
+    access, settings = _build_access(target), target.settings
+    with closing(ClientLink(access, target.route, target.announced)) as link:
+        for address in access.addresses[:-1]:
             with suppress(TargetError):
-                link.connect(address, wait)
+                link.connect(address, _limit_wait(settings, min(settings.timeout, _FAILOVER), share=3))
                 break
         else:
-            link.connect(access.addresses[-1], timeout)
-        yield Reader(link, "", target.settings)
+            link.connect(access.addresses[-1], _limit_wait(settings, settings.timeout, share=1))
+        yield Reader(link, "", settings)
+
+
+def _limit_wait(settings: Settings, duration: Nanos, share: int) -> Nanos:
+    """Return a socket's timeout, which must not be 0."""
+    return max(settings.limit_wait(duration, time.monotonic_ns(), share), MILLISECOND)
 
 
 @contextmanager

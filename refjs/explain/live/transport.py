@@ -164,8 +164,8 @@ class _WebSocket:
 class ClientLink(Link):
     """A link with one connection. Like the official clients, it starts TLS if the server requires it."""
 
-    def __init__(self, access: Access, route: Route) -> None:
-        self._access, self._route, self.login = access, route, access.login
+    def __init__(self, access: Access, route: Route, announced: tuple[Address, ...] = ()) -> None:
+        self._access, self._route, self.login, self._announced = access, route, access.login, announced
         self._selector = selectors.DefaultSelector()
         self._sock: socket.socket | None = None
         self._websocket: _WebSocket | None = None
@@ -205,7 +205,13 @@ class ClientLink(Link):
 
     def _start_tls(self, sock: socket.socket, address: Address) -> socket.socket:
         context = self._access.tls or self._route.build_tls_context()
-        self._sock, self.encrypted = context.wrap_socket(sock, server_hostname=address[0]), True
+        host = address[0]
+        with suppress(ValueError):
+            # A cluster announces IP addresses, but its certificates usually hold the name that the user has given.
+            if address in self._announced:
+                ipaddress.ip_address(host)
+                host = self._access.addresses[0][0]
+        self._sock, self.encrypted = context.wrap_socket(sock, server_hostname=host), True
         return self._sock
 
     def _read_greeting(self, sock: socket.socket) -> bytes:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import json
+import os
 import random
+import shlex
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
@@ -18,14 +21,16 @@ from nats.js import JetStreamContext
 
 from refjs.diagnosis import Question
 from refjs.explain import command
-from refjs.explain.live.examination import Report, answer_or_list_problems
+from refjs.explain.live.examination import Report, answer_or_list_problems, listen_and_collect_facts
 from refjs.explain.live.live_facts import LiveFacts, Observer
 from refjs.support.processes.cluster_wiring import ClusterWiring
-from refjs.testing import ClusterProcesses, RealServer
+from refjs.testing import ClusterProcesses, RealServer, RefjsServer
 from refjs.testing.peer import ServerProcess
 
 _NAMES = ("orders", "events", "jobs", "audit", "mail", "billing", "search", "metrics", "stock", "users", "ship", "pay")
 _SETUP_SECONDS = 90
+REFJS = Path("refjs")
+"""In place of a binary of nats-server, this selects refjs."""
 
 
 def write_accounts(limits: str = "enabled", permissions: str = "{}") -> str:
@@ -39,7 +44,13 @@ def login_url(server: ServerProcess, user: str = "app") -> str:
     return server.url.replace("//", f"//{user}:pw@")
 
 
-async def _ignore_error(_error: Exception) -> None:
+def parse_flags(*flags: str) -> argparse.Namespace:
+    parser = argparse.ArgumentParser()
+    command.add_parser(parser.add_subparsers())
+    return parser.parse_args(["explain", "--no-context", *flags])
+
+
+async def ignore_error(_error: Exception) -> None:
     pass
 
 
@@ -62,11 +73,13 @@ class Deployment:
     def pick_name(self) -> str:
         return self._names.pop()
 
-    def _build_server(self, *flags: str, **settings: Any) -> RealServer:  # noqa: ANN401 - those of ``RealServer``
+    def _build_server(self, *flags: str, **settings: Any) -> ServerProcess:  # noqa: ANN401 - those of ``RealServer``
         monitor = self._ports.get_port(flags[flags.index("--server_name") + 1], "monitor")
+        if self._binary == REFJS:
+            return RefjsServer(*flags, "-m", str(monitor), **settings)
         return RealServer(*flags, "-m", str(monitor), binary=self._binary, **settings)
 
-    async def start_server(self, config: str, name: str) -> RealServer:
+    async def start_server(self, config: str, name: str) -> ServerProcess:
         server = self._build_server("--server_name", name, config=config, port=self._ports.get_port(name, "clients"))
         self._stack.push_async_callback(asyncio.to_thread, server.close)
         await asyncio.to_thread(server.start)
@@ -99,7 +112,7 @@ class Deployment:
         await self.start_cluster(config=config)
         return 3
 
-    async def start_hub_with_leaves(self, *domains: str) -> dict[str, tuple[RealServer, JetStreamContext]]:
+    async def start_hub_with_leaves(self, *domains: str) -> dict[str, tuple[ServerProcess, JetStreamContext]]:
         address = self._ports.get_address("hub", "leaves")
         await self.start_standalone(
             f'{write_accounts()}jetstream {{ domain: hub }}\nleafnodes {{ listen: "{address}" }}'
@@ -114,8 +127,8 @@ class Deployment:
         return leaves
 
     async def connect(self, server: ServerProcess, user: str = "app") -> Client:
-        client = await nats.connect(login_url(server, user), error_cb=_ignore_error, connect_timeout=30)
-        self._stack.push_async_callback(_close_quietly, client)
+        client = await nats.connect(login_url(server, user), error_cb=ignore_error, connect_timeout=30)
+        self._stack.push_async_callback(close_quietly, client)
         return client
 
     async def open_jetstream(self, server: ServerProcess, user: str = "app") -> JetStreamContext:
@@ -136,6 +149,14 @@ class Deployment:
 
         await retry(create)
         return name
+
+    async def call_api(self, endpoint: str, **body: object) -> Any:  # noqa: ANN401 - JSON
+        """Send a request that nats-py has no method for. Return None if the release does not know it."""
+        client = await self.connect(self.server)
+        try:
+            return json.loads((await client.request(f"$JS.API.{endpoint}", json.dumps(body).encode(), 10)).data)
+        except nats.errors.NoRespondersError, TimeoutError:
+            return None
 
     def repeat(self, step: Callable[[], Awaitable[object]], pause: float = 0.4) -> None:
         """Run a step again and again, as an application that survives errors does."""
@@ -190,20 +211,39 @@ class Deployment:
 
     async def examine(self) -> Report:
         """Examine ``server`` as the command does, with a connection of its own."""
-        parser = argparse.ArgumentParser()
-        command.add_parser(parser.add_subparsers())
-        args = parser.parse_args(["explain", "--no-context", "-s", login_url(self.server, self.user), *self.flags])
+        args = parse_flags("-s", login_url(self.server, self.user), *self.flags)
 
         def run() -> Report:
             with command.open_server_connections(args) as sources:
-                facts = LiveFacts(sources, consumer=self.question.consumer)
+                if args.watch:
+                    facts = listen_and_collect_facts(sources, self.question, args.watch, lambda: None)
+                else:
+                    facts = LiveFacts(sources, consumer=self.question.consumer)
                 facts.observer = Observer(on_silent_servers=lambda _: setattr(self, "named_at", time.monotonic()))
                 return answer_or_list_problems(facts, self.question)
 
         return await asyncio.to_thread(run)
 
 
-async def _close_quietly(client: Client) -> None:
+async def run_suggested_command(line: str, nats_command: str) -> str:
+    """Run a command in a shell, and return its output if it fails. ``--force`` stands for confirming each prompt."""
+    program = shlex.quote(nats_command)
+    wrapper = (
+        f'nats() {{ case " $* " in *" add "*) command {program} "$@";; *) command {program} "$@" --force;; esac; }}'
+    )
+    process = await asyncio.create_subprocess_shell(
+        f"{wrapper}\n{line}",
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.STDOUT,
+        env={name: value for name, value in os.environ.items() if not name.startswith("NATS_")}
+        | {"NATS_PASSWORD": "pw"},
+    )
+    output = (await process.communicate())[0].decode(errors="replace")
+    return f"exit code {process.returncode}: {output}" if process.returncode else ""
+
+
+async def close_quietly(client: Client) -> None:
     with suppress(nats.errors.Error, TimeoutError, OSError):
         await asyncio.wait_for(client.close(), 2)
 
