@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import nats
 import pytest
+from cryptography import x509
 
 from refjs.control import ControlError
 from refjs.core.types.units import SECOND
@@ -24,6 +27,7 @@ from refjs.testing.peer import ServerProcess
 from tests.explain.remote import Remote
 from tests.explain.scene import Scene
 from tests.explain.situations.deployment import parse_flags, retry, run_suggested_command
+from tests.support.certificates import Authority
 from tests.support.toolchains import nats_command
 
 KINDS = pytest.mark.parametrize("kind", [pytest.param(RealServer, marks=pytest.mark.peer), RefjsServer])
@@ -40,15 +44,15 @@ def call_api(url: str, endpoint: str, body: str = "") -> bytes:
 
 
 @contextmanager
-def open_page(url: str) -> Iterator[Callable[[Callable[[Any], object]], Any]]:
+def open_page(url: str) -> Iterator[Callable[..., Any]]:
     """Yield a function that polls the page until a new examination meets a condition, and returns its overview."""
     skipped = 0.0
 
-    def poll(is_done: Callable[[Any], object]) -> Any:  # noqa: ANN401 - JSON
+    def poll(is_done: Callable[[Any], object], skip: float = 3600) -> Any:  # noqa: ANN401 - JSON
         nonlocal skipped
         deadline, found = time.monotonic() + 120, object()
         while time.monotonic() < deadline:
-            skipped += 3600
+            skipped += skip
             try:
                 if is_done(found := source.answer("overview", {})):
                     return found
@@ -88,6 +92,24 @@ def test_page_moves_off_its_killed_server_and_names_it_until_it_returns(kind: ty
             assert ("server_down", "n1") in list_problems(poll(bool))
             victim.start()
             poll(is_ok)
+
+
+@pytest.mark.long
+@pytest.mark.peer
+def test_page_leaves_a_server_that_hangs_for_one_with_the_same_name_in_its_certificate(tmp_path: Path) -> None:
+    """The cluster announces IP addresses, which the certificate lacks. No examination is due meanwhile."""
+    authority = Authority(tmp_path)
+    pair = authority.sign("server", names=(x509.DNSName("localhost"),))
+    config = f'tls {{ cert_file: "{pair.cert_file}", key_file: "{pair.key_file}", timeout: 60 }}'
+    with ClusterProcesses(RealServer, 3, config=config) as cluster:
+        victim = cluster.servers["n1"]
+        with open_page(f"tls://localhost:{victim.port}?ca={authority.ca_file}") as poll:
+            poll(lambda found: is_ok(found) and len(found["members"]) == 3)
+            victim.send_signal(signal.SIGSTOP)
+            try:
+                poll(lambda found: ("server_down", "n1") in list_problems(found), skip=0)
+            finally:
+                victim.kill()
 
 
 @pytest.mark.long

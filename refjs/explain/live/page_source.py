@@ -95,6 +95,7 @@ class PageSource:
             return now - self._called_at < _SAME_POLL_SECONDS
         if not is_due and now - self._called_at < _ROLL_CALL_SECONDS:
             return False
+        self._sources.own.flush()  # If the connection's own server hangs, the roll call merely seems not to work.
         with closing(Census(self._sources.own, latest.facts.census.answered)) as census:
             if census.call_known_servers() and (finding := census.explain(is_something_missing=False)):
                 latest.warning, self._started_at = replace(finding, at=latest.facts.now()), float("-inf")
