@@ -23,6 +23,9 @@ _PART: Final = 1 << 16
 """The maximum number of bytes to process from one client before other clients are served."""
 _PART_OF_REQUESTS: Final = 1 << 14
 """The size of a part if the client expects replies. It can then handle one part's replies during the next part."""
+_LARGE_OPERATION: Final = 1 << 12
+_PART_OF_LARGE: Final = 1 << 18
+"""The size of a part if its operations are large. The time of a turn depends mostly on their number."""
 _OVERSIZED: Final = close_reason_for_error(MAXIMUM_PAYLOAD)
 _READ_AHEAD: Final = 512
 """The number of bytes that nats-server reads at once from a client that has sent little so far."""
@@ -91,6 +94,7 @@ class ClientConnection(SocketConnection):
         self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
         while self._ahead and not self._closing:
             self._parse_and_forward(self._ahead.popleft())
+        self._end_pause()
         super().connection_lost(exc)
 
     def _parse_and_forward(self, data: bytes) -> None:
@@ -103,7 +107,8 @@ class ClientConnection(SocketConnection):
                 self._settings.tracer.trace_incoming(self._log_prefix(), operations)
             last = operations[-1]
             is_pipelined = len(operations) > 1 and isinstance(last, Message) and last.reply != b""
-            self._part = _PART_OF_REQUESTS if is_pipelined else _PART
+            is_large = size >= _LARGE_OPERATION * len(operations)
+            self._part = _PART_OF_LARGE if is_large else _PART_OF_REQUESTS if is_pipelined else _PART
             host.turn(Received(self._conn, operations))
             if host.congestion.persists is not None and not self._is_stalled:
                 self._pause_until_drained(size)
@@ -150,6 +155,7 @@ class ClientConnection(SocketConnection):
     def _pause_reading(self) -> None:
         if not self._is_paused:
             self._is_paused = True
+            self._host.paused_publishers.with_input += 1
             self._transport.pause_reading()
 
     def _parse_queued_or_resume_reading(self) -> None:
@@ -160,5 +166,10 @@ class ClientConnection(SocketConnection):
             self._parse_and_forward(self._ahead.popleft())
             asyncio.get_running_loop().call_soon(self._parse_queued_or_resume_reading)
         else:
-            self._is_paused = False
+            self._end_pause()
             self._transport.resume_reading()
+
+    def _end_pause(self) -> None:
+        if self._is_paused:
+            self._is_paused = False
+            self._host.paused_publishers.with_input -= 1

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, assert_never, final
 
 from refjs.conf.options import TlsConfig
@@ -44,7 +43,7 @@ from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.descriptors import make_room_for_connections
 from refjs.server.machine.password_pool import PasswordPool
-from refjs.server.machine.sync_thread import SyncThread
+from refjs.server.machine.sync_schedule import SyncSchedule
 from refjs.server.paused_publishers import PausedPublishers
 
 if TYPE_CHECKING:
@@ -123,8 +122,7 @@ class EventLoop:
         self.left: Callable[[], None] = lambda: None
         """A callback that runs after the broker has cleaned up a closed connection."""
         self.passwords = PasswordPool()
-        self._syncs = SyncThread()
-        self._disk = disk
+        self.syncs = SyncSchedule(disk, self._on_fsync_done, self.paused_publishers)
         self._on_failure = on_failure
         self._failed = False
         self._loop = asyncio.get_running_loop()
@@ -141,9 +139,6 @@ class EventLoop:
         self.peers: Peers | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._armed_for: Nanos = 0
-        self._is_syncing = False
-        self._unsynced: list[int] = []
-        """The IDs of the fsync requests that are waiting for the fsync in progress to finish."""
 
     @property
     def max_payload(self) -> int:
@@ -221,6 +216,8 @@ class EventLoop:
                         conversation.send(effect.data)
                 else:
                     self._perform_effect(effect)
+            if self.syncs.postponed is not None:
+                self.syncs.advance()
             self._arm_timer(now)
         except Exception as error:  # noqa: BLE001 - any broker bug must stop the whole server
             self.stop_on_fatal_error(error)
@@ -228,9 +225,10 @@ class EventLoop:
     def enable_or_disable_jetstream(self, disk: FileDisk | None, keys: Keyring) -> None:
         """Enable JetStream with the store ``disk``, or disable JetStream if ``disk`` is None."""
         if disk is not None:
-            self._disk = disk
+            self.syncs.switch_disk(disk)
         self.turn(JetStreamSwitched(disk, keys))
-        self._disk, self._unsynced = disk, []  # The caller closes and fsyncs the previous store.
+        if disk is None:
+            self.syncs.switch_disk(None)
 
     def stop_on_fatal_error(self, error: Exception) -> None:
         """Stop serving clients after an internal error or a disk failure.
@@ -288,7 +286,7 @@ class EventLoop:
         self.turn(Stopping())
         self._failed = True
         self.passwords.close()
-        self._syncs.close()
+        self.syncs.close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -304,7 +302,7 @@ class EventLoop:
                 if conversation is not None:
                     conversation.close(effect.reason, effect.retry_after)
             case SyncDisk():
-                self._request_fsync(effect.ticket)
+                self.syncs.request(effect.ticket)
             case CheckPassword():
                 self._start_password_check(effect)
             case Reload():
@@ -317,23 +315,6 @@ class EventLoop:
                 pass  # A message for a peer is dropped if the cluster routes are not set up yet.
             case _:
                 assert_never(effect)
-
-    def _request_fsync(self, ticket: int) -> None:
-        """Request an fsync of all written data. Requests made during an fsync are batched into the next fsync."""
-        self._unsynced.append(ticket)
-        if not self._is_syncing:
-            self._begin_fsync()
-
-    def _begin_fsync(self) -> None:
-        assert self._disk is not None, "a broker without a disk must not request an fsync"
-        tickets, self._unsynced = self._unsynced, []
-        try:
-            pending = self._disk.begin_sync()
-        except DiskError as error:
-            self._loop.call_soon(self.turn, DiskFailed(str(error)))  # Report the failure after the current event.
-            return
-        self._is_syncing = True
-        self._syncs.finish(pending, partial(self._on_fsync_done, tickets))
 
     def _start_password_check(self, asked: CheckPassword) -> None:
         """Verify a password in a worker thread, because bcrypt would block the event loop for about 0.1 s."""
@@ -349,25 +330,15 @@ class EventLoop:
         self.turn(Reloaded(ticket, await self.reload()))
 
     def _on_fsync_done(self, tickets: list[int], error: Exception | None) -> None:
-        """Report a completed fsync to the broker and start the next fsync.
-
-        After a failed fsync, all queued fsync requests are dropped. Retrying a failed fsync is unsafe, because the
-        retry can succeed even though the kernel has discarded the unwritten data.
-        """
-        self._is_syncing = False
         if self._failed:
             return
         if isinstance(error, DiskError):
-            self._unsynced = []
             self.turn(DiskFailed(str(error)))
         elif error is not None:
             self.stop_on_fatal_error(error)
+        elif self.cluster is not None:
+            self.handle_cluster_event(SyncsDone(tickets))
         else:
-            if self._unsynced:
-                self._begin_fsync()
-            if self.cluster is not None:
-                self.handle_cluster_event(SyncsDone(tickets))
-                return
             for ticket in tickets:
                 self.turn(DiskSynced(ticket))
 

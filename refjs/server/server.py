@@ -185,6 +185,8 @@ class Server:
         self._node.step_cluster = None if self._weakened is None else self._weakened.step_cluster
         if self._harness is None:
             self._node.congestion = self.broker.engine.router.congestion
+            if member is None:
+                self._node.syncs.is_awaited = self.broker.engine.router.fsyncs.is_fsync_awaited
         self._node.reload, self._node.met = self._reread_config, self.met
         self._update_monitor_info(loaded=self._started)
         self._gauges.closed_listeners = self._listeners.names()

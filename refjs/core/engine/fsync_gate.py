@@ -65,6 +65,10 @@ class FsyncGate:
         """Return whether any message waits for an fsync."""
         return len(self._held) > 0
 
+    def is_fsync_awaited(self) -> bool:
+        """Return whether a message, a paused publisher or the logs' maintenance waits for the requested fsync."""
+        return self.has_held() or self._is_backlog_full() or self.requested > self.needed
+
     def issue_ticket(self) -> int:
         """Return the ticket for a new fsync request."""
         self.requested, self._next_bytes = self.requested + 1, 0

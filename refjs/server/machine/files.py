@@ -88,6 +88,7 @@ class FileDisk:
         """A thread that closes deleted files. Closing a deleted file frees its disk space, which can be slow."""
         self._closing: Future[None] | None = None
         self._unsynced: set[str] = set()
+        self._unsynced_bytes = 0
         self._syncing: dict[str, PendingSync] = {}
         """The files that another thread is currently fsyncing."""
         self._unsynced_directories: set[Path] = set()
@@ -114,6 +115,7 @@ class FileDisk:
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``. If only part of the data is written, the append is rolled back."""
         descriptor = self._appending.get(name)
+        self._unsynced_bytes += len(data)
         if descriptor is not None and not self._sync_always:  # Most messages are appended by this fast path.
             if name not in self._unsynced:
                 self._appending[name] = self._appending.pop(name)  # Mark the file as most recently used.
@@ -169,18 +171,15 @@ class FileDisk:
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Read up to ``size`` bytes from the file ``name``, starting at offset ``at``."""
-        path = self._resolve_path(name)
-        self._rewrite_if_fsync_failed(path)
-        with convert_os_to_disk_errors("read", path):
-            try:
-                descriptor = self._get_or_open_read_descriptor(name, path)
-            except FileNotFoundError:
-                self._check_store_present(path)
-                return b""
-            try:
-                return _read_range(descriptor, at, size)
-            except OSError:  # A stale descriptor never recovers, so the next attempt opens the file again.
-                _close_read_descriptor(self._reading.pop(name))
+        descriptor = self._reading.pop(name, None)
+        if descriptor is None and (descriptor := self._open_for_reading(name)) is None:
+            return b""
+        self._reading[name] = descriptor  # This marks the file as most recently used.
+        try:
+            return _read_range(descriptor, at, size)
+        except OSError:  # A stale descriptor never recovers, so the next attempt opens the file again.
+            _close_read_descriptor(self._reading.pop(name))
+            with convert_os_to_disk_errors("read", self._resolve_path(name)):
                 raise
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
@@ -190,6 +189,7 @@ class FileDisk:
             descriptor = self._open_descriptor(path, os.O_WRONLY)
             try:
                 self._unsynced.add(name)
+                self._unsynced_bytes += len(data)
                 os.lseek(descriptor, at, os.SEEK_SET)
                 write_all(descriptor, data)
             finally:
@@ -300,6 +300,11 @@ class FileDisk:
                 ]
         return sorted(name for name in names if name.startswith(prefix))
 
+    @property
+    def is_synced(self) -> bool:
+        """Whether nothing was written since the latest ``begin_sync``."""
+        return not self._unsynced and not self._unsynced_directories
+
     def begin_sync(self) -> PendingSync:
         """Start an fsync of all data written so far.
 
@@ -310,23 +315,23 @@ class FileDisk:
         later: list[Path] = []
         for name in sorted(self._unsynced):
             path = self._resolve_path(name)
-            with convert_os_to_disk_errors("sync", path):
-                opened = self._reopen_for_sync(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
+            opened = self._reopen_for_sync(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
             if opened is None:  # Let the fsync thread open the file, to stay within the file descriptor limit.
                 later.append(path)
             else:
                 descriptors.append((opened, path))
         later += sorted(self._unsynced_directories)
-        pending = PendingSync(descriptors, later, self._syncs)
+        pending = PendingSync(descriptors, later, self._syncs, self._unsynced_bytes)
         self._syncing = _unfinished_syncs(self._syncing) | dict.fromkeys(self._unsynced, pending)
-        self._syncing_directories = _unfinished_syncs(self._syncing_directories) | dict.fromkeys(
-            self._unsynced_directories, pending
-        )
+        if self._syncing_directories or self._unsynced_directories:
+            directories = dict.fromkeys(self._unsynced_directories, pending)
+            self._syncing_directories = _unfinished_syncs(self._syncing_directories) | directories
+        self._unsynced_bytes = 0
         self._unsynced.clear()
         self._unsynced_directories.clear()
         if not POSIX:  # Windows cannot delete or replace a file that another thread has open.
             pending.finish()
-            return PendingSync([], [], self._syncs)
+            return PendingSync([], [], self._syncs, 0)
         return pending
 
     def _reopen_for_sync(self, name: str, path: Path) -> int | None:
@@ -338,7 +343,8 @@ class FileDisk:
         try:
             return self._open_descriptor(path, os.O_WRONLY)
         except FileNotFoundError:  # Another process deleted the file while the store had it open.
-            return os.dup(self._get_or_open_append_descriptor(name, path))
+            with convert_os_to_disk_errors("sync", path):
+                return os.dup(self._get_or_open_append_descriptor(name, path))
         except OSError:
             return None
 
@@ -383,22 +389,24 @@ class FileDisk:
         self._appending[name] = descriptor
         return descriptor
 
-    def _get_or_open_read_descriptor(self, name: str, path: Path) -> int:
-        """Return a descriptor for reading from the file ``name``.
+    def _open_for_reading(self, name: str) -> int | None:
+        """Return a new descriptor for reading from the file ``name``, or None if the file does not exist.
 
         Store files are opened for both reading and writing, so that a missing write permission is found at startup
         instead of during a publish.
         """
-        descriptor = self._reading.pop(name, None)
-        if descriptor is None:
-            if len(self._reading) >= _OPEN_FILES_MAX:
-                _close_read_descriptor(self._reading.pop(next(iter(self._reading))))
+        path = self._resolve_path(name)
+        self._rewrite_if_fsync_failed(path)
+        if len(self._reading) >= _OPEN_FILES_MAX:
+            _close_read_descriptor(self._reading.pop(next(iter(self._reading))))
+        with convert_os_to_disk_errors("read", path):
             try:
-                descriptor = self._open_descriptor(path, os.O_RDWR)
+                return self._open_descriptor(path, os.O_RDWR)
+            except FileNotFoundError:
+                self._check_store_present(path)
+                return None
             except PermissionError as error:
                 raise NotAllowed(f"open {path} to read and write: permission denied") from error
-        self._reading[name] = descriptor
-        return descriptor
 
     def _open_descriptor(self, path: Path, flags: int) -> int:
         """Open a file. If the process is out of descriptors, close the cached descriptors and retry."""

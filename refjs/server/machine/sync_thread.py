@@ -1,8 +1,7 @@
-"""The thread that runs fsyncs, so that the event loop never blocks on the disk.
+"""The thread that runs the fsyncs for which the event loop must not wait.
 
 Fsyncs have their own thread, because DNS lookups can occupy asyncio's shared thread pool for seconds. The result of an
-fsync is delivered by a callback, which has lower latency than an asyncio future. Fsync latency matters because every
-publish to a replicated stream waits for fsyncs on two servers.
+fsync is delivered by a callback, which has lower latency than an asyncio future.
 """
 
 from __future__ import annotations
@@ -12,13 +11,24 @@ from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
+from time import monotonic
 from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:
     from refjs.server.machine.syncs import PendingSync
 
-type OnSynced = Callable[[Exception | None], None]
-"""A callback that runs on the event loop after an fsync, and receives the error or None."""
+type OnSynced = Callable[[Exception | None, float], None]
+"""A callback that runs on the event loop after an fsync, and receives the result of ``finish_and_time``."""
+
+
+def finish_and_time(pending: PendingSync) -> tuple[Exception | None, float]:
+    """Run an fsync in this thread. Return its error or None, and its duration in seconds."""
+    started = monotonic()
+    try:
+        pending.finish()
+    except Exception as error:  # noqa: BLE001 - the event loop handles the error
+        return error, monotonic() - started
+    return None, monotonic() - started
 
 
 @final
@@ -44,10 +54,6 @@ class SyncThread:
     def _run_syncs(self) -> None:
         while (given := self._waiting.get()) is not None:
             pending, on_synced = given
-            failure: Exception | None = None
-            try:
-                pending.finish()
-            except Exception as error:  # noqa: BLE001 - the event loop handles the error
-                failure = error
+            result = finish_and_time(pending)
             with suppress(RuntimeError):  # The event loop has already been closed.
-                self._loop.call_soon_threadsafe(on_synced, failure)
+                self._loop.call_soon_threadsafe(on_synced, *result)
