@@ -38,6 +38,7 @@ BACKLOG_FULL: Final = 8 << 20
 """The size of the write buffer at which the publishers of routed messages are paused. They continue at half of it."""
 _CONGESTED_BYTES: Final = (3, 4)
 _ANSWER_SECONDS: Final = 5.0
+_SHORT_WRITE: Final = 4096
 _RETRANSMITS: Final = 2
 """The offset in Linux's ``tcp_info`` of the number of times that the oldest segment has been sent again."""
 
@@ -90,6 +91,8 @@ class RouteConnection(SocketConnection):
         self.pinged: Nanos = 0
         self.rtt: Nanos = 0
         self.in_msgs = self.out_msgs = self.in_bytes = self.out_bytes = 0
+        self._gathered: list[bytes] | None = None
+        """The short Raft messages after the first one in this iteration of the event loop, which share one write."""
 
     @property
     def connection_id(self) -> int:
@@ -191,11 +194,35 @@ class RouteConnection(SocketConnection):
     # -- sending ---------------------------------------------------------------------------------------------------
 
     def send_to_peers(self, outgoing: Outgoing) -> None:
-        """Send the peer all messages that resulted from one event, using a single socket write."""
+        """Send the peer all messages that resulted from one event."""
         data = b"".join(outgoing.pieces)
         self.out_msgs += outgoing.count
         self.out_bytes += len(data)
+        # Other messages cannot wait: a client expects its subscription to be on its way when it gets its PONG.
+        if self._gathered is not None and outgoing.is_only_raft and len(data) < _SHORT_WRITE:
+            self._gathered.append(data)
+            return
         self.send(data)
+        if self._gathered is None and outgoing.is_only_raft:
+            self._gathered = []
+            asyncio.get_running_loop().call_soon(self._end_gathering)
+
+    def send(self, data: bytes) -> None:
+        self._write_gathered()
+        super().send(data)
+
+    def _write_gathered(self) -> None:
+        if self._gathered:
+            data, self._gathered = b"".join(self._gathered), []
+            super().send(data)
+
+    def _end_gathering(self) -> None:
+        self._write_gathered()
+        self._gathered = None
+
+    def close(self, reason: str, retry_after: Nanos = 0) -> None:
+        self._write_gathered()
+        super().close(reason, retry_after)
 
     def _find_output_limit(self) -> int:
         return BACKLOG_FULL

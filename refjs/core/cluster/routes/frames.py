@@ -13,7 +13,7 @@ from typing import Final, final
 from refjs.core.cluster.routes import codec
 from refjs.core.cluster.routes.events import NodeEffect, SendPeer
 from refjs.core.cluster.routes.hello import Hello, parse_hello
-from refjs.core.cluster.routes.messages import PeerMessage
+from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.engine.events import Effect
 from refjs.core.storage.codec import CorruptData
 from refjs.core.types.units import ServerId
@@ -152,11 +152,12 @@ def _add_length_prefix(content: bytes) -> bytes:
 class Outgoing:
     """The encoded frames (``pieces``) and the number of messages (``count``) to send to one remote server."""
 
-    __slots__ = ("count", "pieces")
+    __slots__ = ("count", "is_only_raft", "pieces")
 
     def __init__(self) -> None:
         self.count = 0
         self.pieces: list[bytes] = []
+        self.is_only_raft = True
 
 
 def split_local_and_peer_effects(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, Outgoing]]:
@@ -177,6 +178,7 @@ def split_local_and_peer_effects(effects: Sequence[NodeEffect]) -> tuple[list[Ef
                 outgoing = batch[effect.peer] = Outgoing()
             outgoing.count += 1
             outgoing.pieces += pieces
+            outgoing.is_only_raft = outgoing.is_only_raft and isinstance(last, GroupMessage)
         else:
             here.append(effect)
     return here, batch
