@@ -46,14 +46,14 @@ def encode_record(name: bytes, ts: Nanos, seq: Seq, header_size: int, body: byte
 
 def encode_record_head(name: bytes, ts: Nanos, seq: Seq, header_size: int, body_size: int) -> bytes:
     """Encode the part of a record that precedes its body."""
-    numbers = (
+    return b"%b%b%b%b%b%b" % (
         encode_varint(len(name)),
         encode_varint(zigzag_encode(ts)),
         encode_varint(seq),
         encode_varint(header_size),
         encode_varint(body_size - header_size),
+        name,
     )
-    return b"%b%b%b%b%b%b" % (*numbers, name)
 
 
 @final

@@ -10,9 +10,7 @@ from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
 from refjs.core.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
-    TORN,
     parse_data_length,
-    parse_record,
     read_intact_record,
     salt_at_offset,
 )
@@ -37,6 +35,8 @@ class ReadCache:
         self._ahead = 2 * sizes.compressed_block_bytes
         self._windows_max = max(sizes.cached_pages // 8, 2)
         self._windows: list[tuple[int, int, bytes]] = []
+        self._latest_size = 1
+        """The size of the record that was read last. The next one is often as large, and then needs only one read."""
 
     def clear_cache(self) -> None:
         """Discard all cached data."""
@@ -50,18 +50,16 @@ class ReadCache:
         try:
             data, begin = self._read_through_cache(number, at, OVERHEAD, end)
             intact = read_intact_record(data, begin, salt_at_offset(salt, at))
-            if intact is not None:
-                return intact
-            found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
-            if found.size == TORN:  # The record may be complete but longer than the bytes read so far.
+            if intact is None:  # The record may be complete but longer than the bytes read so far.
                 size = parse_data_length(data[begin : begin + FRAME_SIZE], salt_at_offset(salt, at))
                 data, begin = self._read_through_cache(number, at, max(size, 0) + OVERHEAD, end)
-                found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
+                intact = read_intact_record(data, begin, salt_at_offset(salt, at))
         except NotAllowed as error:  # The permissions were checked when the file's stream was opened.
             raise Unreadable(str(error)) from error
-        if found.size < 0 or found.problem:
+        if intact is None:
             raise LostBodyError(f"{self._name(number)} is damaged at byte {at}")
-        return found.number, data[begin + FRAME_SIZE : begin + FRAME_SIZE + found.size]
+        self._latest_size = len(intact[1]) + OVERHEAD
+        return intact
 
     def read_cached_records(self, locations: list[int], start: int, salt: int, end: int) -> list[tuple[int, bytes]]:
         """Return the records from ``locations[start]`` on, as long as they are intact and in one cached range.
@@ -91,12 +89,13 @@ class ReadCache:
             file, begin, data = self._windows[0]
             if file == number and begin <= at and at + size <= begin + len(data):
                 return data, at - begin
-        ahead = self._near
+        likely = min(self._latest_size, self._ahead)
+        ahead = max(self._near, likely)
         for index, (file, begin, data) in enumerate(self._windows):
             if file == number and begin <= at <= begin + len(data):
                 if at + size <= begin + len(data):
                     return data, at - begin
-                ahead = self._ahead  # The access is sequential, so read further ahead.
+                ahead = self._ahead // likely * likely  # The access is sequential, so read further ahead.
                 del self._windows[index]
                 break
         try:

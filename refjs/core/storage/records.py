@@ -21,6 +21,7 @@ from typing import Final, final
 from zlib import crc32
 
 from refjs.core.lazy_dataclass import dataclass
+from refjs.core.storage.checksum import compute_crc32
 from refjs.core.storage.disk import Disk
 
 _FRAME: Final = Struct("<IQI")  # data length, number, data checksum
@@ -29,6 +30,7 @@ _NUMBER_AT: Final = 4
 """The offset of the record number within a record's header."""
 _CHECK_SIZE: Final = 4
 _crc32: Final = crc32  # Compiled code accesses a ``Final`` name directly, but has to look up an imported name.
+_data_crc32: Final = compute_crc32
 _pack_frame: Final = _FRAME.pack
 _unpack_checked: Final = _CHECKED.unpack_from
 _CLOSE: Final = b"\xa5"
@@ -92,7 +94,7 @@ def salt_at_offset(salt: int, at: int) -> int:
 
 def encode_record(number: int, data: bytes, salt: int = UNSALTED) -> bytes:
     """Encode ``data`` as a record with the given number. ``salt`` must be ``salt_at_offset`` to the record's offset."""
-    head = _pack_frame(len(data), number, _crc32(data))
+    head = _pack_frame(len(data), number, _data_crc32(data))
     return b"%b%b%b%b" % (head, _crc32(head, salt).to_bytes(_CHECK_SIZE, "little"), data, _CLOSE)
 
 
@@ -102,12 +104,9 @@ def encode_unnumbered_records(pieces: list[bytes], beginning: bytes, salt: int) 
     ``salt`` must be ``salt_at_offset`` to the offset of the first record.
     """
     records: list[bytes] = []
-    size, checked = len(beginning), _crc32(beginning)
     for piece in pieces:
-        head = _FRAME.pack(size + len(piece), 0, _crc32(piece, checked))
-        check = _crc32(head, salt).to_bytes(_CHECK_SIZE, "little")
-        salt = salt_at_offset(salt, OVERHEAD + size + len(piece))
-        records.append(b"%b%b%b%b%b" % (head, check, beginning, piece, _CLOSE))
+        records.append(encode_record(0, beginning + piece, salt))
+        salt = salt_at_offset(salt, len(records[-1]))
     return records
 
 
@@ -126,7 +125,7 @@ def parse_record(data: bytes, at: int, written: int, salt: int) -> ParsedRecord:
     end = at + FRAME_SIZE + size
     if written <= end:
         return ParsedRecord(TORN, number)
-    if data[end : end + 1] != _CLOSE or _crc32(data[at + FRAME_SIZE : end]) != checksum:
+    if data[end : end + 1] != _CLOSE or _data_crc32(data[at + FRAME_SIZE : end]) != checksum:
         return ParsedRecord(size, number, "a record's data does not check")
     return ParsedRecord(size, number)
 
@@ -145,7 +144,7 @@ def read_intact_record(data: bytes, at: int, salt: int) -> tuple[int, bytes] | N
         return None
     content = data[begin:end]
     frame_checksum: int = _crc32(data[at : at + _FRAME_END], salt)
-    checksum: int = _crc32(content)
+    checksum: int = _data_crc32(content)
     return (head[1], content) if frame_checksum == head[3] and checksum == head[2] else None
 
 

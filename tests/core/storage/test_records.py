@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import zlib
+from random import Random
+
 from hypothesis import given
 from hypothesis import strategies as st
 
+from refjs.core.storage.checksum import compute_crc32
 from refjs.core.storage.records import correct_flipped_bit, encode_record
 
 
@@ -29,3 +33,10 @@ def test_record_with_several_flipped_bits_is_not_corrected(data: bytes, draws: s
 def test_record_of_another_position_is_not_corrected() -> None:
     """A misdirected write leaves an intact record with the wrong salt."""
     assert [salt for salt in range(1, 2000) if correct_flipped_bit(encode_record(7, b"data", salt), 7, 99)] == []
+
+
+@given(st.integers(0, 70_000), st.integers())
+def test_checksum_equals_that_of_zlib(size: int, seed: int) -> None:
+    """A store must open whether or not the faster library is installed."""
+    data = Random(seed).randbytes(size)
+    assert compute_crc32(data) == zlib.crc32(data)

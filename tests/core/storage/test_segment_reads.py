@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from typing import Final
+from unittest.mock import Mock
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.core.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.storage.records import OVERHEAD
+from refjs.core.storage.read_cache import ReadCache
+from refjs.core.storage.records import OVERHEAD, salt_for_file
 from refjs.core.storage.segments import Segments
+from refjs.core.types.internal_sizes import DEFAULT_SIZES
 
 AHEAD: Final = 4 << 10, 64 << 10
 """The minimum read sizes for a single lookup and for sequential reading."""
@@ -95,3 +99,16 @@ def test_corrupt_file_with_a_torn_tail_is_read_but_not_modified(sizes: list[int]
     assert (found.checkpoint, [(index, entry) for index, entry, _ in found.entries]) == (b"state", [(new, b"new")])
     assert found.holes == []
     assert disk.read("s/00000001.seg") == content
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["in order", "backwards"])
+def test_large_records_of_equal_size_are_read_from_disk_only_once(step: int) -> None:
+    """Only the first reads, before the size is known, fetch bytes that are fetched again."""
+    disk, segments, pieces = filled([20_000] * 30, roll_after=30)
+    counted = Mock(wraps=disk)
+    cache = ReadCache(counted, segments.name, DEFAULT_SIZES)
+    for position in [*pieces][::step]:
+        assert cache.read_record(1, position & _OFFSET, salt_for_file(segments.name(1))) == (0, pieces[position])
+    sizes = [call.args[2] for call in counted.read_part.call_args_list]
+    assert len(sizes) <= 31
+    assert sum(sizes) < 35 * 20_000
