@@ -167,16 +167,20 @@ class LeafConnections:
             return
         self._router.dirty.append(connection)
         for operation in operations:
+            if not isinstance(operation, LeafMessage):  # Consecutive messages are stored and acknowledged as a batch.
+                self._router.deliver_server_messages()
             if connection.closing:
-                return
+                break
             if self._held and self._logins.is_login_pending(connection):
                 self._hold_operation(connection, operation)
-                continue
-            if connection.barred and not isinstance(operation, Connect | InfoGiven | Violation):
+            elif connection.barred and not isinstance(operation, Connect | InfoGiven | Violation):
                 self._close_with_error(connection, "Authorization Violation")
-                return
-            self._handle_operation(connection, operation)
-            self._router.deliver_server_messages()
+                break
+            else:
+                self._handle_operation(connection, operation)
+                if not isinstance(operation, LeafMessage):
+                    self._router.deliver_server_messages()
+        self._router.deliver_server_messages()
 
     def _hold_operation(self, connection: Connection, operation: LeafOperation) -> None:
         self._held[connection.id].append(operation)

@@ -13,12 +13,13 @@ from refjs.core.wire.leaf_info import SubjectList
 NEVER: Final = (b"$JS.API.>", b"$KV.>", b"$OBJ.>")
 """The JetStream subjects that do not cross a leaf node connection by default (LEAF-PRM-004)."""
 
+_NEVER_PREFIXES: Final = tuple([each.removesuffix(b">") for each in NEVER])
 _KNOWN_MAX: Final = 1 << 12
 
 
 def is_blocked_by_default(subject: Subject) -> bool:
     """Return whether messages on ``subject`` are blocked from crossing a leaf node connection by default."""
-    return any(matches(never, subject) for never in NEVER)
+    return subject.startswith(_NEVER_PREFIXES) and any(matches(never, subject) for never in NEVER)
 
 
 @final
@@ -32,6 +33,7 @@ class LeafPermissions:
         self._allow: list[Subject] | None = None
         self._deny: list[Subject] = list(NEVER)
         self._known: dict[Subject, bool] = {}
+        self._is_default = True
 
     def allow_jetstream(self) -> None:
         """Remove the default restriction, but keep all configured ones."""
@@ -39,11 +41,12 @@ class LeafPermissions:
 
     def restrict_to_subjects(self, subjects: list[str]) -> None:
         """Allow only ``subjects`` to cross the link."""
-        self._allow = [subject.encode() for subject in subjects]
+        self._allow, self._is_default = [subject.encode() for subject in subjects], False
 
     def deny_subjects(self, subjects: list[str]) -> None:
         """Add ``subjects`` to the deny list."""
         self._deny += [subject.encode() for subject in subjects]
+        self._is_default = self._is_default and not subjects
 
     def apply_allow_deny_lists(self, subjects: SubjectList | None) -> None:
         """Apply the allow and deny lists from the leaf node handshake, unless ``subjects`` is None."""
@@ -54,6 +57,8 @@ class LeafPermissions:
 
     def allows_subject(self, subject: Subject) -> bool:
         """Return whether a message on ``subject`` may cross the link."""
+        if self._is_default and not subject.startswith(_NEVER_PREFIXES):  # Each ack has a new subject.
+            return True
         known = self._known.get(subject)
         if known is None:
             if len(self._known) >= _KNOWN_MAX:
