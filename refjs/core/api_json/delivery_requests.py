@@ -135,7 +135,9 @@ def decode_direct_get(body: bytes) -> DirectGetRequest:
 
 def decode_direct_get_by_subject(body: bytes, subject: str) -> DirectGetRequest:
     """Decode the body of a ``DIRECT.GET.<stream>.<subject>`` request, in which no field may select messages."""
-    request = _decode_direct_get(body) if body else DirectGetRequest()
+    if not body:
+        return DirectGetRequest(last_by_subj=subject)
+    request = _decode_direct_get(body)
     plain = DirectGetRequest(no_hdr=request.no_hdr, max_bytes=request.max_bytes, refusal=request.refusal)
     if request != plain:
         return DirectGetRequest(refusal="408 Bad Request")

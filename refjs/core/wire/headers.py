@@ -79,10 +79,12 @@ def build(status: bytes, pairs: Pairs) -> bytes:
 
 def with_headers(block: bytes, pairs: Pairs) -> bytes:
     """Append headers to ``block``. If ``block`` is empty, build a new header block."""
-    if not block:
-        return build(b"", pairs)
-    lines = b"".join([b"%b: %b\r\n" % pair for pair in pairs])
-    return block.removesuffix(CRLF) + lines + CRLF
+    return with_lines(block, b"".join([b"%b: %b\r\n" % pair for pair in pairs]))
+
+
+def with_lines(block: bytes, lines: bytes) -> bytes:
+    """Do the same as ``with_headers`` for headers that are already encoded, each with its CRLF."""
+    return b"%b%b\r\n" % (block.removesuffix(CRLF) if block else b"NATS/1.0\r\n", lines)
 
 
 def replace_value(block: bytes, name: bytes, value: bytes) -> bytes:

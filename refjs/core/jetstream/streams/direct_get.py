@@ -71,7 +71,7 @@ class DirectGet:
         tokens = message.subject.split(b".", _TOKENS)
         payload = message.payload()
         if requires_higher_level(message.headers(), self._engine.profile):
-            self._send_status(reply, b"412 Required Api Level", [])
+            self._send_status(reply, b"412 Required Api Level")
         elif len(tokens) > _TOKENS:
             self._answer_request(
                 reply, decode_direct_get_by_subject(payload, tokens[_TOKENS].decode("utf-8", "surrogateescape"))
@@ -83,7 +83,7 @@ class DirectGet:
     def _answer_request(self, reply: Subject, request: DirectGetRequest) -> None:
         last_of, is_multiple = _encode_subject(request.last_by_subj), bool(request.multi_last or request.batch)
         if request.refusal:
-            self._send_status(reply, request.refusal.encode(), [])
+            self._send_status(reply, request.refusal.encode())
         elif self._pause.is_on or (is_multiple and self._gate.end):
             self._defer_request(reply, request)
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):
@@ -110,15 +110,15 @@ class DirectGet:
 
     def _answer_with(self, reply: Subject, request: DirectGetRequest, message: StoredMessage | None) -> None:
         if request.last_by_subj and self._misses_lost_total(request.last_by_subj, message):
-            self._send_status(reply, _LOST, [])
+            self._send_status(reply, _LOST)
         elif message is None:
-            self._send_status(reply, b"404 Message Not Found", [])
+            self._send_status(reply, b"404 Message Not Found")
         elif self._gate.end and self._gate.may_remove(message.seq):
             self._defer_request(reply, request)
         elif self._report_if_message_lost(message):
-            self._send_status(reply, _LOST, [])
+            self._send_status(reply, _LOST)
         else:
-            self._send_message(reply, message, request, [])
+            self._send_message(reply, message, request, b"")
 
     def _misses_lost_total(self, pattern: str, found: StoredMessage | None, up_to: Seq | None = None) -> bool:
         """Return whether a counter has lost a total that would be returned instead of ``found`` (STR-CTR-006)."""
@@ -132,12 +132,12 @@ class DirectGet:
         if abandoned == self._gate.abandoned:
             self._answer_request(reply, request)
         else:  # This replica may hold the result of half a removal.
-            self._send_status(reply, b"409 Leadership Change", [])
+            self._send_status(reply, b"409 Leadership Change")
 
     def _report_read_error(self, reply: Subject, error: UnreadableMessage) -> None:
         """End a response with an error, so that the client does not take the message for a deleted one."""
         self._engine.hooks.await_message(error)
-        self._send_status(reply, b"500 Message Unreadable", [])
+        self._send_status(reply, b"500 Message Unreadable")
 
     # -- batches --------------------------------------------------------------------------------------------------
 
@@ -148,7 +148,7 @@ class DirectGet:
         patterns = [_encode_subject(request.next_by_subj)] if request.next_by_subj else []
         pending = yield from count_matching(store, patterns, start, for_get=True)
         if pending == 0 and request.batch > 0:
-            self._send_status(reply, b"404 Message Not Found", [])
+            self._send_status(reply, b"404 Message Not Found")
         else:
             self._continue_batch(
                 reply, self._stream_batch(reply, request, patterns, start, pending), self._gate.abandoned
@@ -165,7 +165,7 @@ class DirectGet:
                 break
             seq = message.seq + 1
             yield self._send_in_batch(reply, batch, message)
-        self._send_status(reply, b"204 EOB", _pending_and_last_seq_headers(batch.pending, batch.last))
+        self._send_status(reply, b"204 EOB", _encode_progress(batch))
 
     def _continue_batch(self, reply: Subject, steps: Steps[None], abandoned: int, *, is_first: bool = True) -> None:
         """Send one turn's worth of a batch. A slow client delays only its own batch."""
@@ -173,7 +173,7 @@ class DirectGet:
         if self._stream.store.is_gone:
             return
         if abandoned != self._gate.abandoned:
-            self._send_status(reply, b"409 Leadership Change", [])
+            self._send_status(reply, b"409 Leadership Change")
         elif self._gate.end:
             self._gate.defer_read(again)
         elif engine.outputs.is_blocked(self._account, reply):
@@ -195,11 +195,11 @@ class DirectGet:
             [_encode_subject(pattern) for pattern in request.multi_last], limit
         )
         if any(self._misses_lost_total(pattern, None, limit) for pattern in request.multi_last):
-            self._send_status(reply, _LOST, [])
+            self._send_status(reply, _LOST)
         elif not found:
-            self._send_status(reply, b"404 No Results", [])
+            self._send_status(reply, b"404 No Results")
         elif len(found) > _SUBJECTS_MAX:
-            self._send_status(reply, b"413 Too Many Results", [])
+            self._send_status(reply, b"413 Too Many Results")
         else:
             seqs = [seq for seq in found if seq >= request.seq]
             request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
@@ -209,11 +209,11 @@ class DirectGet:
                     break
                 message = store.get_existing_message(seq)
                 if self._stream.is_latest_total(message) and self._report_if_message_lost(message):
-                    self._send_status(reply, _LOST, [])
+                    self._send_status(reply, _LOST)
                     return
                 yield self._send_in_batch(reply, batch, message)
-            up_to = [(b"Nats-UpTo-Sequence", b"%d" % limit)]
-            self._send_status(reply, b"204 EOB", _pending_and_last_seq_headers(batch.pending, batch.last) + up_to)
+            up_to = b"Nats-UpTo-Sequence: %d\r\n" % limit
+            self._send_status(reply, b"204 EOB", _encode_progress(batch) + up_to)
 
     def _find_last_message_per_subject(self, patterns: list[Subject], limit: Seq) -> Steps[list[Seq]]:
         store, found = self._stream.store, set[Seq]()
@@ -237,7 +237,7 @@ class DirectGet:
         # If the request sets ``no_hdr``, sent messages do not reduce the reported number of pending messages.
         batch.pending -= 0 if batch.request.no_hdr else 1
         if not self._report_if_message_lost(message):
-            self._send_message(reply, message, batch.request, _pending_and_last_seq_headers(batch.pending, batch.last))
+            self._send_message(reply, message, batch.request, _encode_progress(batch))
             batch.last = message.seq
             batch.left -= 1
             batch.room -= len(message.subject) + message.size
@@ -252,29 +252,29 @@ class DirectGet:
 
     # -- sending --------------------------------------------------------------------------------------------------
 
-    def _send_message(
-        self, reply: Subject, message: StoredMessage, request: DirectGetRequest, more: list[tuple[bytes, bytes]]
-    ) -> None:
+    def _send_message(self, reply: Subject, message: StoredMessage, request: DirectGetRequest, more: bytes) -> None:
+        """Send a message with the headers that give its position, and then the header lines ``more``."""
         if request.no_hdr and self._engine.profile.direct_get_no_hdr:
             self._engine.router.post(self._account, reply, b"", 0, message.payload())
             return
-        position = [
-            (b"Nats-Stream", self._stream.config.name.encode()),
-            (b"Nats-Subject", message.subject),
-            (b"Nats-Sequence", b"%d" % message.seq),
-            (b"Nats-Time-Stamp", format_time(message.ts).encode()),
-        ]
-        block = headers.with_headers(message.headers(), position + more)
+        lines = b"Nats-Stream: %b\r\nNats-Subject: %b\r\nNats-Sequence: %b\r\nNats-Time-Stamp: %b\r\n%b" % (
+            self._stream.config.name.encode(),
+            message.subject,
+            str(message.seq).encode(),
+            format_time(message.ts).encode(),
+            more,
+        )
+        block = headers.with_lines(message.headers(), lines)
         self._engine.router.post(self._account, reply, b"", len(block), block + message.payload())
 
-    def _send_status(self, reply: Subject, status: bytes, pairs: list[tuple[bytes, bytes]]) -> None:
-        block = headers.build(status, pairs)
+    def _send_status(self, reply: Subject, status: bytes, lines: bytes = b"") -> None:
+        block = headers.with_lines(headers.build(status, []), lines)
         self._engine.router.post(self._account, reply, b"", len(block), block)
 
 
-def _pending_and_last_seq_headers(pending: int, last: Seq) -> list[tuple[bytes, bytes]]:
+def _encode_progress(batch: _Batch) -> bytes:
     """Return the headers with the number of remaining messages and the previous message's sequence (STR-DIR-006)."""
-    return [(b"Nats-Num-Pending", b"%d" % pending), (b"Nats-Last-Sequence", b"%d" % last)]
+    return b"Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n" % (batch.pending, batch.last)
 
 
 def _encode_subject(subject: str) -> Subject:
