@@ -36,6 +36,8 @@ from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Subject
 
 _TIMEOUT: Final[Nanos] = 5 * SECOND
+_OPEN_MAX: Final = 3
+"""The number of parts that a cluster replicates while the client uploads the next one."""
 _ID_SIZE: Final = 22
 _KIND: Final = "stream_create_response"
 
@@ -111,6 +113,7 @@ class Restore:
         self._backup = BackupReader(config, engine.profile, engine.options.sizes, engine.block_codec or NO_COMPRESSION)
         self._open = 0
         """The number of backup parts that have been submitted to the new stream but are not yet stored."""
+        self._is_storing = False
         self._replies: list[Subject] = []
         """The reply subjects of the chunks that have not been acknowledged yet."""
         self._end: Subject = b""
@@ -159,7 +162,7 @@ class Restore:
 
     def _store_next_entries(self, now: Nanos) -> None:
         """Parse and store one step of the backup. Fail the restore if the account or the server has no room."""
-        self._open += 1  # An entry can be stored at once, but the restore must not continue before this step ends.
+        self._is_storing = True  # An entry can be stored at once, but the restore continues only after this step.
         for entry in self._backup.take_entries(now):
             if isinstance(entry, RestorePart):
                 size = sum([len(each.subject) + each.size + MESSAGE_OVERHEAD for each in entry.messages])
@@ -172,7 +175,8 @@ class Restore:
         if self._refused is None and not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
             self._fail_restore(table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED)
-        self._continue_after_part_stored()
+        self._is_storing = False
+        self._ack_chunks_and_continue()
 
     def _fail_restore(self, error: ApiError) -> None:
         """Fail the restore, and release the part of the backup that is in memory."""
@@ -184,11 +188,12 @@ class Restore:
         self._ack_chunks_and_continue()
 
     def _ack_chunks_and_continue(self) -> None:
-        """Acknowledge the chunks after they are stored, and then wait for more chunks or finish the restore."""
-        if self._open or self._backup.has_work():
+        """Acknowledge the chunks after they are parsed, and then wait for more chunks or finish the restore."""
+        must_wait = self._is_storing or self._open >= (1 if self._end else _OPEN_MAX)
+        if must_wait or self._backup.has_work():
             # The client is waiting for the server to store a chunk, so suspend the upload timeout.
             self._engine.timers.set(self._timer, None)
-            if not self._open:
+            if not must_wait:
                 self._engine.timers.set_for_next_turn(self._next_step)
             return
         replies, self._replies = self._replies, []
