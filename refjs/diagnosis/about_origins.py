@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from refjs.core.subject.grammar import patterns_overlap
-from refjs.core.types.config import StreamSource
+from refjs.core.types.config import Retention, StreamSource
 from refjs.core.types.units import SECOND, Seq
 from refjs.core.wire import headers
 from refjs.diagnosis import fixes
@@ -27,6 +27,7 @@ _LONGEST_SILENCE: Final = 25 * SECOND
 """A stream checks its origins every ten seconds, so it needs up to two checks to follow an origin to a new leader."""
 _DIGITS_MAX: Final = 20
 _SOURCE_HEADER_MAX: Final = 256
+_MIRROR_RETRY: Final = "A mirror that could not store a message may try again only when its origin gets another one."
 _CHECK_LINK: Final = "Check the `external` prefixes, the exports and imports, and the leaf node connection."
 
 
@@ -46,14 +47,13 @@ def find_backlog(facts: Facts, view: StreamFacts, origin: Origin) -> Backlog | N
     """Return what a stream has yet to copy. The origin is asked first, because a stuck mirror reports no lag."""
     source, is_mirror = origin.source, view.config.mirror is not None
     with suppress(UnseenError):
-        if source.consumer is None and (is_mirror or not source.external):
-            seq = max(
-                (view.contents.last_seq if is_mirror else _find_source_position(view, source)) + 1, source.opt_start_seq
-            )
-            first = _find_next_in_origin(facts, view, source, seq)
+        if source.consumer is None:
+            position = view.contents.last_seq if is_mirror else _find_source_position(view, origin)
+            first = _find_next_in_origin(facts, view, source, max(position + 1, source.opt_start_seq))
             if first is None:
                 return None
-            may_be_duplicate = not is_mirror and headers.has_header(first.headers, b"Nats-Msg-Id")
+            is_too_large = 0 < view.config.max_msg_size < len(first.headers + first.payload)
+            may_be_duplicate = not (is_mirror or is_too_large) and headers.has_header(first.headers, b"Nats-Msg-Id")
             if first.at >= (source.opt_start_time or 0) and not may_be_duplicate:
                 return Backlog(first)
     return Backlog(None) if origin.lag > 0 else None
@@ -68,8 +68,14 @@ def _find_next_in_origin(facts: Facts, view: StreamFacts, source: StreamSource, 
     return other.find_next_matching_message(list_origin_filters(source), seq)
 
 
-def _find_source_position(view: StreamFacts, source: StreamSource) -> Seq:
-    """Return the origin's sequence of the stream's last message. Raise ``UnseenError`` if that came from elsewhere."""
+def _find_source_position(view: StreamFacts, origin: Origin) -> Seq:
+    """Return the origin's sequence of the last message that a source has copied, or raise ``UnseenError``."""
+    source = origin.source
+    # An interest stream passes messages that no consumer wants, without storing them.
+    if origin.position and view.config.retention is not Retention.INTEREST:
+        return origin.position
+    if source.external:
+        raise UnseenError
     if not view.contents.last_seq:
         return 0
     last = view.get_message(view.contents.last_seq)
@@ -133,6 +139,7 @@ def _explain_backlog(facts: Facts, view: StreamFacts, origin: Origin, shown: str
     seen = f"It did not copy {waiting} while it was watched for {describe_duration(origin.still_for)}."
     said = f"Stream {backtick(view.config.name)} copies nothing from {shown}"
     change = "Check the log of this stream's leader."
+    change += f" {_MIRROR_RETRY}" if view.config.mirror else ""
     change += " The origin's account must also export `$JS.FC.>` for flow control." if origin.source.external else ""
     found = Decision("origin_stalled", f"{said}.", "STR-MIR-006", change, evidence=seen)
     # A source adds a header to each message, which counts too.
@@ -143,6 +150,7 @@ def _explain_backlog(facts: Facts, view: StreamFacts, origin: Origin, shown: str
         found.text = f"{said}, because message {first.seq} exceeds its `max_msg_size` ({limit:,} bytes)."
         found.change, found.is_inferred = "Raise `max_msg_size`.", True
         found.command = fixes.stream_edit_command(view, f"--max-msg-size={2 * size}")
+        found.caution = _MIRROR_RETRY if view.config.mirror else ""
     else:
         other = None if origin.source.external else facts.stream(view.account, origin.source.name)
         found.servers = (*view.replicas.offline, *(other.replicas.offline if other else ()))

@@ -73,6 +73,8 @@ class Origin(NamedTuple):
     """The time since the last message or heartbeat from the origin."""
     lag: int = 0
     """The number of messages that the stream itself knows to be waiting at the origin."""
+    position: Seq = 0
+    """The origin's sequence of the last message that a source has stored, or 0 if the server does not report it."""
     still_for: Nanos = 0
     """The time for which the stream was watched without copying a waiting message."""
 

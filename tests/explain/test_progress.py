@@ -90,6 +90,18 @@ def test_copy_that_cannot_store_the_next_message_is_a_problem(scene: Scene, kind
     assert ("origin_stalled" in str(report.to_json())) == bool(cause)
 
 
+def test_stuck_source_is_found_while_its_stream_stores_other_messages(scene: Scene) -> None:
+    """Only one message waits, so the lag does not show it."""
+    scene.app.stream(1)
+    scene.app.api("STREAM.CREATE.T", name="T", subjects=["t"], sources=[{"name": "S"}], max_msg_size=500)
+    scene.server.advance("1s")
+    scene.app.send("s.a", bytes(900), Nats_Msg_Id="1")
+    remote = Remote(scene)
+    remote.distort = lambda data: (scene.app.send("t"), data)[1]
+
+    assert list_causes(remote.ask()) == ["origin_stalled"]
+
+
 def test_mirror_that_is_deleted_right_after_its_origin_is_no_problem(scene: Scene) -> None:
     """The examination lists the streams between the two deletions."""
     scene.app.stream(1)

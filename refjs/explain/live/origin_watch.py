@@ -35,6 +35,8 @@ class _Doubt:
         stream, later = self.stream, read_origin(self.first.source, info)
         has_grown = info["state"].get_integer("last_seq") > stream.contents.last_seq
         is_only_input = len(stream.origins) == 1 and not stream.config.subjects
+        if self.first.position:  # It tells this source's progress from that of the stream's other inputs.
+            has_grown, is_only_input = later.position != self.first.position, True
         if later.lag < self.first.lag or (has_grown and (is_only_input or not later.lag)):
             self.needs_advance = False
         if not later.is_silent:

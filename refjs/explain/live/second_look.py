@@ -83,4 +83,5 @@ def read_origin(source: StreamSource, info: Fields) -> Origin:
     exact = [each for each in own if each.get_string("filter_subject") == source.filter_subject]
     report = (exact or own or [Fields()])[0]
     active, error = report.get_integer("active"), report["error"].get_string("description")
-    return Origin(source, error, active < 0, max(active, 0), report.get_integer("lag"))
+    position = report.get_integer("seq") if len(exact or own) == 1 else 0
+    return Origin(source, error, active < 0, max(active, 0), report.get_integer("lag"), position)

@@ -8,7 +8,6 @@ import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from itertools import count
 from typing import Any, NamedTuple
 
 import nats
@@ -69,10 +68,9 @@ async def killed_server(world: Deployment) -> Injected:
 
 async def killed_server_with_unreplicated_streams(world: Deployment) -> Injected:
     """The cluster's lists wait for the server for longer than the timeout."""
-    victim, witness, _ = await _start_busy_cluster(world, sizes=(3,))
-    for number in count():
-        if (await world.add_stream(f"single{number}")).cluster.leader == victim:
-            break
+    servers = await _start_busy_cluster(world, sizes=(3,))
+    victim = (await world.add_stream("single")).cluster.leader
+    witness = next(each for each in servers if each != victim)
     world.server, world.flags = world.cluster.servers[witness], ["--timeout", "3s"]
     world.cluster.servers[victim].kill()
     return Injected("server_down", (victim,), world.rng.uniform(10, 15))
@@ -212,9 +210,10 @@ async def consumer_that_holds_a_full_stream(world: Deployment) -> Injected:
         await world.keep_consuming(name, await world.add_consumer(name, description="second"), lambda each: each.ack())
     await _fill(world, name, 10)
     wait = world.rng.choice([3, PATIENCE])
-    # Only a worker can empty a work queue. Before the consumer counts as stalled, nothing suggests deleting it.
-    has_remedy = retention == "interest" and wait == PATIENCE
-    return Injected("held_by_consumer no_pull_request", (holder,), wait, has_remedy)
+    if wait < PATIENCE:  # The consumer does not count as stalled yet, so the command only makes room.
+        return Injected("held_by_consumer", (holder,), wait, has_remedy=True, leaves="no_pull_request")
+    # Only a worker can empty a work queue.
+    return Injected("held_by_consumer no_pull_request", (holder,), wait, has_remedy=retention == "interest")
 
 
 async def consumer_without_a_client(world: Deployment) -> Injected:
@@ -397,9 +396,14 @@ async def subject_without_a_consumer(world: Deployment) -> Injected:
 async def message_too_large_for_a_copy(world: Deployment) -> Injected:
     name = await _start_backlog(world)
     origin = world.rng.choice([{"mirror": StreamSource(name)}, {"sources": [StreamSource(name)]}])
-    await world.add_stream("copy", max_msg_size=1000, **origin)
+    # On nats-server, a replicated mirror ignores the limit.
+    replicas = 1 if "mirror" in origin else (await retry(lambda: world.js.stream_info(name))).config.num_replicas
+    await world.add_stream("copy", max_msg_size=1000, num_replicas=replicas, **origin)
     await retry(lambda: world.js.publish(f"{name}.new", bytes(world.rng.randint(2000, 9000))))
-    return Injected("origin_stalled", ("copy", name), world.rng.uniform(2, 12), has_remedy=True)
+    if is_busy := world.rng.random() < 0.5:
+        world.keep_publishing(name)
+    leaves = "origin_stalled" if "mirror" in origin and not is_busy else ""
+    return Injected("origin_stalled", ("copy", name), world.rng.uniform(2, 12), has_remedy=True, leaves=leaves)
 
 
 async def deliver_prefix_that_is_not_imported(world: Deployment) -> Injected:
