@@ -14,9 +14,9 @@ from refjs.control.client import read_snapshot_file, write_snapshot_file
 from refjs.control.fields import BYTES, CONFIG, FLAG, RELEASE, TEXTS, ControlError, Field, Json
 from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
 from refjs.control.remote import Remote
-from refjs.core.types.quoting import escape_unprintable
 from refjs.support import vocabulary
 from refjs.support.help_text import add_command, group_commands
+from refjs.support.wording import escape_non_printable
 
 OK: Final = 0
 REFUSED: Final = 1
@@ -143,7 +143,7 @@ def run(arguments: argparse.Namespace) -> int:
     if getattr(arguments, "json", False):
         sys.stdout.write(json.dumps(reply, indent=2) + "\n")
     elif failure is not None:
-        sys.stderr.write(f"refjs ctl: {escape_unprintable(str(failure.get('description')))}\n")
+        sys.stderr.write(f"refjs ctl: {escape_non_printable(str(failure.get('description')))}\n")
     else:
-        sys.stdout.write("".join(f"{escape_unprintable(line)}\n" for line in reply["text"]))
+        sys.stdout.write("".join(f"{escape_non_printable(line)}\n" for line in reply["text"]))
     return OK if failure is None else UNREACHABLE if failure.get("code") == _UNAVAILABLE else REFUSED

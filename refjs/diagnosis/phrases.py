@@ -22,12 +22,10 @@ _UNITS: Final = (
 )
 
 
-def printable(value: bytes | str) -> str:
-    """Return a client's text, shortened to ``TEXT_MAX`` characters and with unprintable characters escaped."""
-    shown = value[: 4 * TEXT_MAX].decode(errors="backslashreplace") if isinstance(value, bytes) else value
-    if len(shown) > TEXT_MAX:
-        shown = shown[:TEXT_MAX] + "…"
-    return escape_non_printable(shown)
+def printable(value: bytes | str, limit: int = TEXT_MAX) -> str:
+    """Return a client's text, shortened to ``limit`` characters and with unprintable characters escaped."""
+    shown = value[: 4 * limit + 1].decode(errors="backslashreplace") if isinstance(value, bytes) else value
+    return escape_non_printable(shown[:limit]) + ("…" if len(shown) > limit else "")
 
 
 def backtick(value: bytes | str) -> str:

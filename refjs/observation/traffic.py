@@ -208,4 +208,4 @@ def _format_delivery(subject: bytes, block: bytes, payload: bytes) -> str:
 
 def _format_payload(payload: bytes) -> str:
     """Return a space and the beginning of a payload in quotes, or an empty string for an empty payload."""
-    return f' "{printable(payload[:_PAYLOAD_MAX])}{"…" if len(payload) > _PAYLOAD_MAX else ""}"' if payload else ""
+    return f' "{printable(payload, _PAYLOAD_MAX)}"' if payload else ""

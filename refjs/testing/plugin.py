@@ -163,7 +163,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     server = item.stash.get(_SERVER, None)
     if server is not None and report.failed and report.when == "call":
         from refjs.control.fields import ControlError  # noqa: PLC0415 - imported on first use
-        from refjs.core.types.quoting import escape_unprintable  # noqa: PLC0415
+        from refjs.support.wording import escape_non_printable  # noqa: PLC0415
 
         try:
             replies = [(server.call(name), name) for name in ("problems", "faults")]
@@ -175,7 +175,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         except ControlError as error:
             lines = [str(error)]
         if lines:
-            report.sections.append(("refjs explains", "\n".join(map(escape_unprintable, lines))))
+            report.sections.append(("refjs explains", "\n".join(map(escape_non_printable, lines))))
     return report
 
 
