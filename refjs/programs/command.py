@@ -34,6 +34,7 @@ _LISTED_MAX: Final = 10
 _HARMS: Final = {Kind.SAFETY: "the command exited with an error", Kind.LIVENESS: "the application did not end"}
 _STALL: Final = "a part of the application stalled after the faults ended"
 _NO_TESTS: Final = "To judge each test by itself, use go test -json, or write JUnit XML to $REFJS_JUNIT."
+_FIX_FIRST: Final = "Fix or skip those tests, because their exit code can hide another failure."
 _MILDER: Final = "These faults need retries in the application. For a suite that has none, use --level mild."
 _HARDER: Final = "Mild faults lose no message. To test retries and idempotence, add --level moderate."
 
@@ -86,6 +87,10 @@ def _judge_search(seen: Findings, runs: str) -> Verdict:
         return Verdict.failed(of_tests if found[0].test and tests else of_command, run.kind)
     if found:
         return Verdict.inconclusive(f"no failure in {runs} recurred reliably")
+    if seen.failed_exits:  # The exit code could also stand for a failure that the command does not name.
+        return Verdict.inconclusive(
+            f"the command failed in {seen.failed_exits:,} of {runs}, and names only tests that also fail without faults"
+        )
     if not seen.faults and seen.control is not None:
         return Verdict.inconclusive(f"no fault found a suitable moment in {runs}")
     if 2 * seen.ended_early > seen.runs:
@@ -172,6 +177,7 @@ def _describe_seeds(args: Namespace, finding: Finding) -> str:
 def _list_remarks(args: Namespace, seen: Findings, kind: Kind | None) -> list[str]:
     left_out = [f"{test}: {cause}" for test, cause in seen.left_out.items()]
     lines = _format_list("These tests also fail without faults, and were not judged:", left_out)
+    lines += [_FIX_FIRST] if seen.failed_exits and not seen.list_findings() else []
     if kind is Kind.OK:
         lines += [f"{seen.ended_early:,} of them skipped tests that run without faults."] if seen.ended_early else []
         lines += describe_remarks(seen.remarks)

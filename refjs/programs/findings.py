@@ -62,25 +62,46 @@ class Findings:
     faults: int = 0
     ended_early: int = 0
     """The number of runs that passed with fewer tests than the first run without faults."""
+    failed_exits: int = 0
+    """The number of runs in which the command exited with an error, whatever the reason."""
     remarks: dict[str, list[int]] = field(default_factory=dict)
     """The seeds in which each suspicious thing happened."""
     used_guarantees: set[Guarantee] = field(default_factory=set)
     known_bugs: dict[str, None] = field(default_factory=dict)
     """An ordered set."""
     _healthy: list[list[Conduct]] = field(default_factory=list)
+    _healthy_exit_codes: set[int] = field(default_factory=set)
     _groups: dict[tuple[str, Kind, str], Finding] = field(default_factory=dict)
 
     def add_control(self, run: ProgramRun) -> None:
         """Record a run without faults."""
         self.control = self.control or run
         self._healthy.append(run.conduct)
+        self._healthy_exit_codes.add(run.exit_code)
         for test in run.list_failed_tests():
             self.left_out.setdefault(test, run.describe_failure(test, None))
 
     def _judge_stalls(self, run: ProgramRun) -> Judgement:
         return judge_stalls(run.conduct, self._healthy, self.stall_after) if run.hits else Judgement()
 
-    def mark_stall(self, run: ProgramRun) -> ProgramRun:
+    def compare_with_controls(self, run: ProgramRun) -> ProgramRun:
+        """Return a run under faults with only the failures that the runs without faults do not have."""
+        return self._mark_stall(self._remove_usual_failures(run) if run.kind is Kind.SAFETY else run)
+
+    def _remove_usual_failures(self, run: ProgramRun) -> ProgramRun:
+        """Leave out the tests that are not judged. They do not explain an exit code that no control has had."""
+        failed = {name for name, each in run.tests.items() if each.has_failed}
+        usual = {name for name in failed if name in self.left_out or self._has_passed_on_retry(run, name)}
+        tests = run.tests | {name: run.tests[name]._replace(has_failed=False) for name in usual}
+        if failed - usual or (run.exit_code and not (usual and run.exit_code in self._healthy_exit_codes)):
+            return replace(run, tests=tests)
+        return replace(run, tests=tests, kind=Kind.OK, ran=msgspec.structs.replace(run.ran, detail=""))
+
+    def _has_passed_on_retry(self, run: ProgramRun, test: str) -> bool:
+        healthy = self.control.tests.get(test) if self.control else None
+        return not run.exit_code and healthy is not None and run.tests[test].passes >= healthy.passes > 0
+
+    def _mark_stall(self, run: ProgramRun) -> ProgramRun:
         """Return the run as a failure if a consumer or a watcher has stalled, unless it has a worse failure."""
         stall = self._judge_stalls(run).stall if run.kind in (Kind.OK, Kind.LIVENESS) else ""
         return replace(run, kind=Kind.LIVENESS, ran=msgspec.structs.replace(run.ran, stall=stall)) if stall else run
@@ -89,6 +110,7 @@ class Findings:
         """Record a run with the faults of a seed or of a saved plan."""
         self.runs += 1
         self.faults += len(run.hits)
+        self.failed_exits += bool(run.exit_code)
         self.used_guarantees.update(run.ran.used_guarantees)
         self.known_bugs |= dict.fromkeys(run.ran.known_bugs)
         if run.kind is Kind.OK and self.control is not None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Final, NamedTuple, final
 from xml.etree import ElementTree as ET
@@ -23,8 +24,13 @@ _LINE_BYTES_MAX: Final = 1 << 20
 _GO_LOCATION: Final = re.compile(r"\w[\w.-]*\.go:\d+:")
 _GO_FRAMING: Final = re.compile(r"(===|---) [A-Z]+\b|(FAIL|PASS|ok)( |$)|exit status \d+$")
 _TESTIFY_TRACE: Final = re.compile(r"Error Trace: |/\S+\.(go|s):\d+$")
+_BENCHMARK_RESULT: Final = re.compile(r"\d \S+/op\b")
+_RUST_PANIC: Final = re.compile(r"^thread '.*' (\(\d+\) )?panicked at ")
+_STACK_TRACE: Final = re.compile(r"at \S|stack backtrace:|note: run with |-+ \S+ std(out|err) -+$|failures:$")
+"""Matches the first line that follows the message of a failure."""
+_MESSAGE_LINES_MAX: Final = 8
 _CAUSES: Final = (
-    r"^(panic: |fatal error: |Exception in thread|E  |thread '.*' panicked)|^[\w.$]*Assertion\w*Error\b",
+    rf"^(panic: |fatal error: |Exception in thread|E  )|{_RUST_PANIC.pattern}|^[\w.$]*Assertion\w*Error\b",
     rf"^{_GO_LOCATION.pattern} |^[\w.$]*(Error|Exception)\b.*: |^error: ",
     r"FAIL|^not ok",
 )
@@ -39,6 +45,8 @@ class Outcome(NamedTuple):
     has_failed: bool
     lines: Sequence[str] = ()
     message: str = ""
+    passes: int = 0
+    """How often the test passed. A test can be repeated, or retried after a failure."""
 
 
 @final
@@ -67,11 +75,14 @@ def decode_output_line(line: bytes) -> str:
     return "" if _GO_FRAMING.match(text) else text
 
 
-def read_outcomes(output: Path, junit: Path) -> dict[str, Outcome]:
-    """Return the tests that ran, by name. ``junit`` is a file, a folder of files, or absent."""
+def read_outcomes(output: Path, junit: Path, *, was_stopped: bool = False) -> dict[str, Outcome]:
+    """Return the tests that ran, by name. ``junit`` is a file, a folder of files, or absent.
+
+    If refjs has stopped the command, the tests that were still running have no result.
+    """
     with output.open("rb") as file:
-        outcomes = _read_go_events(iter(partial(file.readline, _LINE_BYTES_MAX), b""))
-    for path in sorted(junit.rglob("*.xml")) if junit.is_dir() else [junit]:
+        outcomes = _read_go_events(iter(partial(file.readline, _LINE_BYTES_MAX), b""), was_stopped=was_stopped)
+    for path in sorted(junit.rglob("*.xml", case_sensitive=False)) if junit.is_dir() else [junit]:
         with suppress(OSError, ET.ParseError, LookupError, ValueError):  # A killed command leaves a partial file.
             for name, outcome in _read_junit(path):
                 _add_outcome(outcomes, name, outcome)
@@ -81,36 +92,77 @@ def read_outcomes(output: Path, junit: Path) -> dict[str, Outcome]:
 def _add_outcome(outcomes: dict[str, Outcome], name: str, outcome: Outcome) -> None:
     """Add a result. A test that runs several times has failed if it failed once."""
     name = _RANDOM_ID.sub("#", name)
-    if name not in outcomes or not outcomes[name].has_failed:
-        outcomes[name] = outcome
+    known = outcomes.get(name, Outcome(has_failed=False))
+    outcomes[name] = (known if known.has_failed else outcome)._replace(passes=known.passes + (not outcome.has_failed))
 
 
-def _read_go_events(lines: Iterable[bytes]) -> dict[str, Outcome]:
-    """Read Go's events. A test that never ends has failed. A parent or a package fails only if nothing in it did."""
-    running: dict[tuple[str, str], deque[str]] = {}
-    ended: list[tuple[str, str, Outcome]] = []
+def _read_go_events(lines: Iterable[bytes], *, was_stopped: bool) -> dict[str, Outcome]:
+    """Read Go's events. A parent or a package fails only if nothing in it did."""
+    packages = defaultdict[str, _GoPackage](_GoPackage)
     for event in filter(None, map(_decode_go_event, lines)):
-        key = event.package, event.test
-        if event.action == "run" or (event.action == "start" and event.package):
-            running[key] = deque(maxlen=LINES_MAX)
-        elif event.action == "output" and key in running:
-            _append_go_output(running[key], clean_line(event.output))
-        elif event.action in ("pass", "fail", "skip"):
-            kept = tuple(running.pop(key, ()))
-            if event.action == "fail" or (event.action == "pass" and event.test):
-                ended.append((*key, Outcome(event.action == "fail", kept)))
-    # After a panic, Go attributes the message to one test, and the other running tests were only cut short.
-    has_panic = {package for (package, _), kept in running.items() if _mentions_panic(kept)}
-    has_panic |= {package for package, _, outcome in ended if outcome.has_failed and _mentions_panic(outcome.lines)}
-    for (package, test), output in running.items():
-        if package not in has_panic or _mentions_panic(output):
-            ended.append((package, test, Outcome(has_failed=True, lines=tuple(output))))
-    parents = {(package, each) for package, test, one in ended if one.has_failed for each in _list_parents(test)}
+        packages[event.package].record_event(event)
     outcomes: dict[str, Outcome] = {}
-    for package, test, outcome in ended:
-        if not outcome.has_failed or (package, test) not in parents:
-            _add_outcome(outcomes, clean_line(f"{package} {test}") or "go test", outcome)
+    for name, package in packages.items():
+        if not was_stopped:
+            package.judge_unfinished_tests()
+        parents = {each for test, outcome in package.ended if outcome.has_failed for each in _list_parents(test)}
+        for test, outcome in package.ended:
+            if not outcome.has_failed or test not in parents:
+                _add_outcome(outcomes, clean_line(f"{name} {test}") or "go test", outcome)
     return outcomes
+
+
+@final
+class _GoPackage:
+    """The tests of one package. The package itself has the empty name. Go reports no end of a benchmark that passes."""
+
+    def __init__(self) -> None:
+        self.ended: list[tuple[str, Outcome]] = []
+        self._running: dict[str, deque[str]] = {}
+        self._has_panic = False
+
+    def record_event(self, event: _GoEvent) -> None:
+        """Record the start, the output or the end of a test."""
+        test = event.test
+        if event.action == "run" or (event.action == "start" and event.package):
+            self._end_benchmarks(but=_list_parents(test))
+            self._running[test] = deque(maxlen=LINES_MAX)
+        elif event.action == "output" and test in self._running:
+            _append_go_output(self._running[test], clean_line(event.output))
+        elif event.action == "fail" or (event.action == "pass" and test):
+            self._end_test(test, has_failed=event.action == "fail")
+            if not test:
+                self.judge_unfinished_tests()
+        elif event.action == "skip":
+            self._running.pop(test, None)
+        elif event.action == "pass":
+            self._end_benchmarks(but=())
+            self._running.clear()  # These tests belong to an earlier attempt, which a fault has killed.
+
+    def judge_unfinished_tests(self) -> None:
+        """Judge the tests that were running when the package failed or its output ended."""
+        has_panic = self._has_panic or any(map(_mentions_panic, self._running.values()))
+        measured = [test for test, lines in self._running.items() if any(map(_BENCHMARK_RESULT.search, lines))]
+        finished = {each for test in measured for each in (test, *_list_parents(test)) if _is_benchmark(each)}
+        for test, lines in list(self._running.items()):
+            if test in finished and not _mentions_panic(lines):
+                self._end_test(test, has_failed=False)
+            elif _mentions_panic(lines) or not has_panic:  # The tests beside one that panics were only cut short.
+                self._end_test(test, has_failed=True)
+        self._running, self._has_panic = {}, False
+
+    def _end_benchmarks(self, *, but: Sequence[str]) -> None:
+        for test in [each for each in self._running if _is_benchmark(each) and each not in but]:
+            self._end_test(test, has_failed=False)
+
+    def _end_test(self, test: str, *, has_failed: bool) -> None:
+        lines = tuple(self._running.pop(test, ()))
+        self._has_panic |= has_failed and _mentions_panic(lines)
+        self.ended.append((test, Outcome(has_failed, lines)))
+
+
+def _is_benchmark(test: str) -> bool:
+    return test.startswith("Benchmark")
 
 
 def _mentions_panic(lines: Iterable[str]) -> bool:
@@ -149,12 +201,26 @@ def _read_junit(path: Path) -> Iterator[tuple[str, Outcome]]:
             owners = suites if case.get("classname") in (None, "", "test") else [case.get("classname", "")]
             name = clean_line(" ".join([*owners, case.get("name", "")])) or "unnamed test"
             problem = next((each for each in case if each.tag in ("failure", "error")), None)
-            if problem is not None:
-                texts = f"{problem.get('message', '')}\n{problem.text or ''}\n{problem.get('type', 'failed')}"
-                yield name, Outcome(has_failed=True, message=clean_line(texts.strip().partition("\n")[0]))
+            # node:test also reports the failure of a test that is marked as unfinished, but ignores it.
+            if problem is not None and case.find("skipped[@type='todo']") is None:
+                yield name, Outcome(has_failed=True, message=_read_junit_message(problem))
             elif case.find("skipped") is None:
                 yield name, Outcome(has_failed=False)
             case.clear()
+
+
+def _read_junit_message(problem: ET.Element) -> str:
+    message, text = problem.get("message", "").strip(), (problem.text or "").strip()
+    # The message of cargo-nextest is only the first line of the text.
+    whole = text if not message or (_RUST_PANIC.match(message) and text.startswith(message)) else message
+    return _join_message((whole or problem.get("type", "").strip() or "failed").split("\n", _MESSAGE_LINES_MAX))
+
+
+def _join_message(lines: Sequence[str]) -> str:
+    """Return the first line. If it ends with a colon, the reason is in the lines that follow."""
+    first, *rest = (each.strip() for each in lines[:_MESSAGE_LINES_MAX])
+    reason = takewhile(lambda each: not _STACK_TRACE.match(each), rest) if first.endswith(":") else ()
+    return clean_line(" ".join(filter(None, (_RUST_PANIC.sub("", first), *reason))))
 
 
 def find_cause(failed: Outcome, control: Outcome | None) -> str:
@@ -165,6 +231,8 @@ def find_cause(failed: Outcome, control: Outcome | None) -> str:
     lines = [each for each in failed.lines if _identify_line(each) not in usual] or failed.lines
     for pattern in _CAUSES:
         if matching := [each for each in lines if re.search(pattern, each)]:
+            if _RUST_PANIC.match(matching[0]):
+                return _join_message(failed.lines[failed.lines.index(matching[0]) :])
             # Go prints a log line like an error, but a test usually stops at its error.
             return matching[-1] if _GO_LOCATION.match(matching[0]) else matching[0]
     return lines[-1] if lines else "no output"

@@ -54,6 +54,8 @@ class ProgramRun:
     tests: dict[str, Outcome]
     """The tests that the command has reported, and the command itself under the name ``COMMAND``."""
     conduct: list[Conduct]
+    exit_code: int
+    """It is 0 if refjs has stopped the command."""
 
     def list_failed_tests(self) -> list[str]:
         """Return the names of the failed tests. The command itself counts only if its failure has no other name."""
@@ -110,7 +112,7 @@ async def run_program(hub: Hub, command: str, plan: ProgramPlan, limit: TimeLimi
         ran = replace(ran, known_bugs=tuple(sandbox.list_known_bugs()))
         played = replace(plan, faults=tuple(injector.hits))
         conduct = injector.journal.readers.list_conduct()
-        return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests, conduct)
+        return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests, conduct, program.exit_code or 0)
     finally:
         await hub.stop_sandbox(sandbox)
 
@@ -120,7 +122,9 @@ class _Program:
     """The command's processes in one run."""
 
     def __init__(self, sandbox: Sandbox, plan: ProgramPlan, command: str, folder: Path) -> None:
-        self.injector = sandbox.watcher = Injector(sandbox, plan, self._kill_process)
+        self.injector = sandbox.watcher = Injector(sandbox, plan, self._kill_unless_failed)
+        self.exit_code: int | None = None
+        """None until the command has ended by itself."""
         self._sandbox = sandbox
         self._command = command
         self._log = folder / "output"
@@ -136,7 +140,8 @@ class _Program:
 
     def read_outcomes(self) -> dict[str, Outcome]:
         """Return what each test did. ``ProgramRun.kind`` says whether the command itself has failed."""
-        return read_outcomes(self._log, self._junit) | {COMMAND: Outcome(has_failed=False, lines=tuple(self._lines))}
+        tests = read_outcomes(self._log, self._junit, was_stopped=self.exit_code is None)
+        return tests | {COMMAND: Outcome(has_failed=False, lines=tuple(self._lines))}
 
     async def run_until_verdict(self, limit: TimeLimit) -> tuple[Kind, str]:
         """Run the command, start it again after a fault has killed it, and return the verdict and its reason."""
@@ -148,7 +153,7 @@ class _Program:
                         self.injector.redeliver_after_program_kill()
                         self._process = launch_process(["sh", "-c", self._command], self._log, env=self._environment)
                     await asyncio.sleep(_POLL_SECONDS)
-                    code = self._poll_process()
+                    code = self.exit_code = self._poll_process()
                     self.injector.compare_readers_with_servers()
                     self._record_output(output, is_last=code is not None)
             finally:
@@ -161,6 +166,11 @@ class _Program:
 
     def _poll_process(self) -> int | None:
         return None if self._process is None else self._process.poll()
+
+    def _kill_unless_failed(self) -> None:
+        """Kill the command for a fault. If it has failed since its last message, a restart would hide that."""
+        if not self._poll_process():
+            self._kill_process()
 
     def _kill_process(self) -> None:
         if self._process is not None:

@@ -78,7 +78,8 @@ class ProgramSearch:
 
     async def _play_plan(self, plan: ProgramPlan) -> ProgramRun:
         limit = TimeLimit(self.stop_after or self.seconds or _FIRST_RUN_SECONDS, is_service=bool(self.stop_after))
-        return self.seen.mark_stall(await run_program(self._local.hub, self.command, plan, limit, self.start))
+        run = await run_program(self._local.hub, self.command, plan, limit, self.start)
+        return self.seen.compare_with_controls(run) if plan.faults else run
 
     def _replay(self, plan: ProgramPlan) -> list[ProgramRun]:
         with self._open_workers() as workers:

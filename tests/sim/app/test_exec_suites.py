@@ -81,6 +81,68 @@ def test_tests_that_fail_without_faults_are_left_out(capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("tests", "code", "failed"),
+    [
+        ("report('broken', False); sys.exit(run > 0)", 1, [""]),
+        ("report('broken', False); sys.exit(2 if run else 1)", 1, [""]),
+        ("report('broken', False); sys.exit(1)", 6, []),
+        ("report('broken', False)", 0, []),
+        ("report('broken', False); run or report('skipped', True)", 6, []),
+        ("report('piped', not run)", 1, ["p piped"]),
+        ("run and report('retried', False); report('retried', True)", 0, []),
+        ("report('repeated', not run); report('repeated', True)", 1, ["p repeated"]),
+    ],
+)
+def test_command_that_exits_with_an_error_never_passes(
+    tests: str, code: int, failed: list[str], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Run 0 has no fault. A test that fails in it explains no new exit code, and a retry makes up for a failure."""
+    monkeypatch.setattr(search, "REPLAYS", 1)
+    Path("plan.yaml").write_text(ProgramPlan(faults=(Rule(Action.PAUSE, nth=1, duration=MILLISECOND),)).to_yaml())
+    found, result = command(capsys, *run_suite(tests), "--plan", "plan.yaml")
+    assert (found, [each["test"] for each in result["failures"]]) == (code, failed)
+
+
+NODE_TESTS = r"""
+import { once } from "node:events";
+import { connect } from "node:net";
+import test from "node:test";
+
+const link = connect(new URL(process.env.NATS_URL).port, "127.0.0.1");
+link.write('CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB _INBOX.a 1\r\n');
+async function ask(subject, body) {
+  link.write(`PUB ${subject} _INBOX.a ${body.length}\r\n${body}\r\n`);
+  let reply = "";
+  while (!reply.includes("MSG")) reply += await once(link, "data");
+  return reply;
+}
+test("unfinished", { todo: true }, () => { throw new Error("not written yet"); });
+test("parent", async (t) => {
+  await t.test("child", () => ask("$JS.API.STREAM.CREATE.S", '{"name":"S"}'));
+  const reply = await ask("S", "1");
+  link.destroy();
+  if (reply.includes("HMSG")) throw new Error("no responders");
+});
+"""
+
+
+@pytest.mark.long
+@pytest.mark.needs("node")
+def test_failure_that_node_leaves_out_of_its_report_fails_the_command(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The JUnit file of node:test has the failure of a todo test, but not that of a parent test."""
+    monkeypatch.setattr(search, "REPLAYS", 1)
+    Path("a.test.mjs").write_text(NODE_TESTS)
+    Path("plan.yaml").write_text(ProgramPlan(faults=(Rule(Action.REFUSE, nth=1),)).to_yaml())
+    reporters = "--test-reporter=junit --test-reporter-destination=$REFJS_JUNIT"
+    reporters += " --test-reporter=spec --test-reporter-destination=stdout"
+    code, result = command(capsys, "--exec", f"node --test {reporters}", "--plan", "plan.yaml")
+    assert (code, result["cause"], result["left_out"]) == (1, "Error: no responders (exit code 1)", {})
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("failing", "recurred"), [((1,), 0), ((1, 2, 12), 1)])
 def test_failure_that_rarely_recurs_is_inconclusive(
     failing: tuple[int, ...], recurred: int, capsys: pytest.CaptureFixture[str]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,7 @@ JUNIT = """<testsuites><testsuite>
 <testcase classname="shop" name="fails"><failure message="assert 1 == 2&#10;more">a traceback</failure></testcase>
 <testcase classname="shop" name="breaks"><error type="IOError"/></testcase>
 </testsuite></testsuites>"""
+PANIC = "thread 'compares' (30958) panicked at src/lib.rs:3:25"
 
 
 def read_go_tests(folder: Path, *tests: tuple[str, str, list[str]]) -> dict[str, Outcome]:
@@ -90,6 +93,95 @@ def test_tests_without_a_class_are_named_by_their_suites(tmp_path: Path) -> None
         "orders old stores": True,
         "orders stores": False,
     }
+
+
+def read_junit(folder: Path, cases: str) -> dict[str, Outcome]:
+    (folder / "output").touch()
+    (folder / "junit.xml").write_text(f"<testsuites>{cases}</testsuites>")
+    return read_outcomes(folder / "output", folder / "junit.xml")
+
+
+@pytest.mark.parametrize(
+    ("failure", "cause"),
+    [
+        (  # cargo-nextest 0.9.132
+            (
+                f'<failure message="{PANIC}" type="test failure with exit code 101">{PANIC}:\n'
+                "assertion `left == right` failed\n  left: 1\n right: 2\nstack backtrace:\n   0: unwind</failure>"
+            ),
+            "src/lib.rs:3:25: assertion `left == right` failed left: 1 right: 2",
+        ),
+        (  # node:test 26
+            '<failure message="Expected values to be strictly equal:&#10;&#10;1 !== 2&#10;">[Error]</failure>',
+            "Expected values to be strictly equal: 1 !== 2",
+        ),
+        ("<error>shop.Timeout:\nno reply\n\tat shop.Orders.store(Orders.java:7)</error>", "shop.Timeout: no reply"),
+        ('<failure message=" " type=" "/>', "failed"),
+    ],
+    ids=["nextest", "node", "java", "blank"],
+)
+def test_reason_after_an_introducing_line_is_part_of_the_cause(failure: str, cause: str, tmp_path: Path) -> None:
+    """The stack trace is not."""
+    assert list_causes(read_junit(tmp_path, f'<testcase name="a">{failure}</testcase>')) == {"a": cause}
+
+
+def test_panic_in_the_output_of_a_rust_program_has_its_reason() -> None:
+    """Rust prints it on the line after the location."""
+    lines = ["connected", f"{PANIC}:", "no responders", "note: run with `RUST_BACKTRACE=1`", "error: test failed"]
+    assert find_cause(Outcome(has_failed=True, lines=lines), None) == "src/lib.rs:3:25: no responders"
+
+
+def test_failure_of_a_todo_test_is_no_result(tmp_path: Path) -> None:
+    """node:test reports it, and exits with 0."""
+    case = '<testcase name="a"><skipped type="todo" message="true"/><failure message="1 == 2"/></testcase>'
+    assert read_junit(tmp_path, case) == {}
+
+
+BENCHMARKS = """package shop
+
+import ("os"; "testing")
+
+func BenchmarkFirst(b *testing.B) { for b.Loop() {} }
+func BenchmarkMiddle(b *testing.B) {
+    b.Run("part", func(b *testing.B) {
+        switch os.Getenv("END") {
+        case "fatal": b.Fatal("timeout")
+        case "exit": println("no server"); os.Exit(1)
+        }
+        for b.Loop() {}
+    })
+}
+func BenchmarkLast(b *testing.B) { b.Run("part", func(b *testing.B) { for b.Loop() {} }) }
+"""
+
+
+@pytest.mark.long
+@pytest.mark.needs("go")
+def test_benchmark_of_go_fails_only_if_it_has_failed(tmp_path: Path) -> None:
+    """Go reports no end of a benchmark that passes."""
+    (tmp_path / "go.mod").write_text("module shop\n")
+    (tmp_path / "a_test.go").write_text(BENCHMARKS)
+    for end, cause in {"": "", "fatal": "a_test.go:9: timeout", "exit": "no server"}.items():
+        words = ["go", "test", "-json", "-vet=off", "-bench=.", "-benchtime=1x"]
+        with (tmp_path / "output").open("wb") as output:
+            subprocess.run(words, cwd=tmp_path, env=os.environ | {"END": end}, stdout=output, check=False, timeout=600)
+        outcomes = read_outcomes(tmp_path / "output", tmp_path / "absent")
+        assert list_causes(outcomes) == ({"shop BenchmarkMiddle/part": cause} if cause else {})
+        assert "shop BenchmarkFirst" in outcomes
+
+
+def test_panic_fails_only_the_benchmark_that_has_it(tmp_path: Path) -> None:
+    """The events are fixed, because a real benchmark's panic races with the start of the next one."""
+    benchmarks = ("BenchmarkA", "", []), ("BenchmarkB", "", ["BenchmarkB-2 1 160.0 ns/op", "panic: nil map"])
+    assert list_causes(read_go_tests(tmp_path, *benchmarks)) == {"p BenchmarkB": "panic: nil map"}
+
+
+def test_test_that_refjs_cuts_short_has_not_failed(tmp_path: Path) -> None:
+    """``--kill`` restarts a command, and ``--stop-after`` ends it. If the output just ends, the test has failed."""
+    killed = ("", "", []), ("TestA", "", [])
+    assert list(read_go_tests(tmp_path, *killed, ("", "pass", []), ("TestB", "pass", []))) == ["p TestB"]
+    assert list(list_causes(read_go_tests(tmp_path, *killed))) == ["p TestA"]
+    assert read_outcomes(tmp_path / "output", tmp_path / "absent", was_stopped=True) == {}
 
 
 def test_random_id_is_no_part_of_a_test_name(tmp_path: Path) -> None:
