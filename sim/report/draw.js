@@ -3,7 +3,8 @@
 
 /** If more than this many messages are in view, the lanes show traffic density instead of one arrow per message. */
 const ARROWS_MAX = 700;
-const GUTTER = 92;
+const GUTTER = 92, MARGIN = 8;
+const FONT = "12px system-ui, sans-serif";
 const FAULT_ROW = 15, SERVER_ROW = 58, CLIENT_ROW = 20, PLOT_ROW = 64, HEAD = 24, GAP = 26;
 const TERMS = ["#2a6fbb", "#b8651b", "#2e8a4f", "#8e5bb5", "#b8447a", "#2b8a90"];
 const KIND_COLORS = {
@@ -20,35 +21,16 @@ const FATE_COLORS = ["--ok", "--retried", "--duplicate", "--recovered", "--unkno
 /** @typedef {{run: Content, layout: Layout, view: View, group: string, selection: Found}} Scene */
 
 /**
- * Compute the vertical position of every row.
- * @param {Content} run
- * @returns {Layout}
- */
-function arrange(run) {
-  const faults = packed(run.faults, run.ended / 8);
-  let y = HEAD + Math.max(1, faults.length) * FAULT_ROW + GAP;
-  const top = y;
-  const rows = (/** @type {string[]} */ names, /** @type {number} */ height) =>
-    names.map((name) => ({name, height, y: (y += height) - height}));
-  const servers = rows(run.servers, run.servers.length > 12 ? 30 : SERVER_ROW);
-  const clients = rows(run.messages.length ? run.clients : [], CLIENT_ROW);
-  y += GAP;
-  const used = new Set([...run.publishes.map((row) => row[CLIENT]), ...run.deliveries.map((row) => row[TAKER])]);
-  const plots = rows([...used].map((place) => run.names[place]).sort(), used.size > 8 ? 36 : PLOT_ROW);
-  return {faults, top, servers, clients, plots, height: y + 8};
-}
-
-/**
- * Pack the faults into as few rows as possible, leaving room for a short label on each fault.
+ * Pack the faults into as few rows as possible, so that neither their bars nor their labels overlap.
  * @param {Fault[]} faults
- * @param {number} least
+ * @param {(fault: Fault) => [number, number]} extent  the left and the right edge of a fault with its label
  */
-function packed(faults, least) {
+function packed(faults, extent) {
   /** @type {Fault[][]} */
   const rows = [];
-  const free = (/** @type {Fault[]} */ row) => Math.max(row[row.length - 1].end, row[row.length - 1].begin + least);
   for (const fault of faults) {
-    const row = rows.find((taken) => free(taken) <= fault.begin) ?? rows[rows.push([]) - 1];
+    const [left] = extent(fault);
+    const row = rows.find((taken) => extent(taken[taken.length - 1])[1] <= left) ?? rows[rows.push([]) - 1];
     row.push(fault);
   }
   return rows;
@@ -83,6 +65,44 @@ class Painter {
     this.style = getComputedStyle(document.documentElement);
   }
 
+  /**
+   * Compute the vertical position of every row, for a canvas that is `width` pixels wide.
+   * @param {Content} run
+   * @param {number} width
+   * @returns {Layout}
+   */
+  arrange(run, width) {
+    this.pen.font = FONT;
+    const x = (/** @type {number} */ at) => GUTTER + at * (width - GUTTER - MARGIN) / run.ended;
+    const faults = packed(run.faults, (fault) => {
+      const label = this.measure(fault.text) + MARGIN, left = Math.min(x(fault.begin), width - label);
+      return [left, Math.max(x(fault.end), left + label)];
+    });
+    let y = HEAD + Math.max(1, faults.length) * FAULT_ROW + FAULT_ROW + GAP;
+    const top = y;
+    const rows = (/** @type {string[]} */ names, /** @type {number} */ height) =>
+      names.map((name) => ({name, height, y: (y += height) - height}));
+    const servers = rows(run.servers, run.servers.length > 12 ? 30 : SERVER_ROW);
+    const clients = rows(run.messages.length ? run.clients : [], CLIENT_ROW);
+    y += GAP;
+    const used = new Set([...run.publishes.map((row) => row[CLIENT]), ...run.deliveries.map((row) => row[TAKER])]);
+    const plots = rows([...used].map((place) => run.names[place]).sort(), used.size > 8 ? 36 : PLOT_ROW);
+    return {faults, top, servers, clients, plots, height: y + 8};
+  }
+
+  /** @param {string} text */
+  measure(text) {
+    return this.pen.measureText(escaped(text)).width;
+  }
+
+  /** Return as much of a text as fits into `room` pixels. @param {string} text @param {number} room */
+  shortened(text, room) {
+    if (this.measure(text) <= room) return text;
+    const letters = Array.from(new Intl.Segmenter().segment(text.slice(0, 400)), (each) => each.segment);
+    while (letters.length && this.measure(`${letters.join("")}…`) > room) letters.pop();
+    return letters.length ? `${letters.join("")}…` : "";
+  }
+
   /** @param {string} name */
   color(name) {
     return this.style.getPropertyValue(name).trim();
@@ -101,9 +121,9 @@ class Painter {
     this.canvas.height = layout.height * ratio;
     this.canvas.style.height = `${layout.height}px`;
     this.pen.setTransform(ratio, 0, 0, ratio, 0, 0);
-    this.pen.font = "12px system-ui, sans-serif";
+    this.pen.font = FONT;
     this.pen.textBaseline = "middle";
-    this.scale = (width - GUTTER - 8) / (view.end - view.begin);
+    this.scale = (width - GUTTER - MARGIN) / (view.end - view.begin);
     this.axis(scene);
     this.faults(scene);
     this.clipped(() => scene.layout.servers.forEach((row) => this.server(scene, row)));
@@ -134,7 +154,7 @@ class Painter {
   /** @param {string} text @param {number} x @param {number} y @param {string} color */
   text(text, x, y, color) {
     this.pen.fillStyle = color.startsWith("--") ? this.color(color) : color;
-    this.pen.fillText(text, x, y);
+    this.pen.fillText(escaped(text), x, y);
   }
 
   /** @param {Scene} scene */
@@ -146,7 +166,8 @@ class Painter {
       this.pen.fillRect(x, HEAD - 6, 1, layout.height);
     }
     for (const at of ticks(view, Math.max(2, (this.width - GUTTER) / 110))) {
-      this.text(moment(at, view.end - view.begin), this.x(scene, at) + 3, 10, "--quiet");
+      const label = moment(at, view.end - view.begin), x = this.x(scene, at) + 3;
+      if (x + this.measure(label) <= this.width) this.text(label, x, 10, "--quiet");
     }
   }
 
@@ -159,18 +180,21 @@ class Painter {
         this.pen.fillRect(this.x(scene, begin), HEAD, Math.max(2, this.x(scene, end) - this.x(scene, begin)), layout.height);
       }
       const seen = (/** @type {Fault} */ fault) => fault.begin <= scene.view.end && fault.end >= scene.view.begin;
-      layout.faults.forEach((row, place) => row.filter(seen).forEach((fault) => {
+      const leftOf = (/** @type {Fault} */ fault) =>
+        Math.max(GUTTER, Math.min(this.x(scene, fault.begin), this.width - this.measure(fault.text) - MARGIN));
+      layout.faults.forEach((row, place) => row.filter(seen).forEach((fault, index, shown) => {
         const x = this.x(scene, fault.begin), width = Math.max(2, this.x(scene, fault.end) - x);
         const y = HEAD + place * FAULT_ROW;
         this.pen.fillStyle = this.color("--cut");
         this.pen.fillRect(x, y, width, 3);
-        this.text(fault.text, Math.max(x, GUTTER) + 2, y + 9, "--ink");
+        const left = leftOf(fault) + 2, right = shown[index + 1] ? leftOf(shown[index + 1]) : this.width;
+        this.text(this.shortened(fault.text, right - left), left, y + 9, "--ink");
       }));
-      if (run.quiet >= 0) {
-        const x = this.x(scene, run.quiet);
+      if (run.quiet >= scene.view.begin && run.quiet <= scene.view.end) {
+        const x = this.x(scene, run.quiet), label = "all faults healed", width = this.measure(label) + 6;
         this.pen.fillStyle = this.color("--heal");
         this.pen.fillRect(x, HEAD, 2, layout.height);
-        this.text("all faults healed", x + 6, layout.top - 14, "--heal");
+        this.text(label, x + width <= this.width ? x + 6 : x - width, layout.top - GAP - 4, "--heal");
       }
     });
   }
@@ -187,7 +211,7 @@ class Painter {
       this.pen.fillRect(x, row.y, Math.max(1, width - 1), bar);
       const said = role === "leader" ? [`leader, term ${term}`, `term ${term}`, `${term}`] : role === "up" ? [] : [role];
       const left = Math.max(x, GUTTER), room = Math.min(this.width, x + width) - left;
-      const fits = said.find((text) => this.pen.measureText(text).width + 8 < room);
+      const fits = said.find((text) => this.measure(text) + 8 < room);
       if (fits) this.words.push(() => this.text(fits, left + 4, row.y + bar / 2, role === "leader" ? "#ffffff" : "--ink"));
     }
     this.pen.strokeStyle = this.color("--cut");
@@ -351,16 +375,18 @@ class Painter {
   /** @param {Scene} scene */
   titles(scene) {
     const {layout, run} = scene;
+    const name = (/** @type {Row} */ row, /** @type {number} */ y) =>
+      this.text(this.shortened(row.name, GUTTER - 4), 2, y, "--ink");
     this.text("faults", 2, HEAD + 8, "--quiet");
     this.text(run.messages.length ? "servers and the messages between them" : "servers", 2, layout.top - 14, "--quiet");
-    for (const row of layout.servers) this.text(row.name, 2, row.y + 9, "--ink");
-    for (const row of layout.clients) this.text(row.name, 2, row.y + row.height / 2, "--ink");
+    for (const row of layout.servers) name(row, row.y + 9);
+    for (const row of layout.clients) name(row, row.y + row.height / 2);
     const [first] = layout.plots;
     if (!first) return;
-    this.text("publishes and deliveries, one row per client (a higher dot means higher latency)", 2, first.y - 12,
-      "--quiet");
+    const title = "publishes and deliveries, one row per client (a higher dot means higher latency)";
+    this.text(this.measure(title) < this.width ? title : "latency of publishes and deliveries", 2, first.y - 12, "--quiet");
     for (const row of layout.plots) {
-      this.text(row.name, 2, row.y + row.height / 2, "--ink");
+      name(row, row.y + row.height / 2 + 3);
       if (row.height < 50) continue;
       for (const took of [MILLISECOND, SECOND]) this.text(took === SECOND ? "1 s" : "1 ms", 58, depth(row, took), "--quiet");
     }

@@ -157,6 +157,31 @@ function duration(ns) {
 }
 
 /**
+ * Return a run's text with an escape for each character that is invisible or would reorder the text around it.
+ * @param {string} text
+ */
+function escaped(text) {
+  return text.replace(/(?!\n)[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu,
+    (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/**
+ * Return the Raft group that a violation is about: the one that it names, or else that of a stream that it names.
+ * @param {Content} run
+ * @param {string} sentence
+ */
+function groupOf(run, sentence) {
+  const groups = Object.keys(run.groups).filter(Boolean), words = new Set(sentence.split(/[\s,:;()]+/));
+  const streams = new Set([...words].flatMap((word) => word.split("/")));
+  return groups.find((group) => words.has(group)) ?? groups.find((group) => streams.has(streamOf(group)));
+}
+
+/** Return the stream's name in that of its group, such as `$G/ORDERS-VdYiIsgs`. @param {string} group */
+function streamOf(group) {
+  return group.replace(/^[^/]*\//, "").replace(/-[^-]*$/, "");
+}
+
+/**
  * Split a violation text into plain text, message values and times. The page turns the values and times into links.
  * @param {Content} run
  * @param {string} sentence

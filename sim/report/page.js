@@ -10,7 +10,7 @@ const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
  * @param {Partial<HTMLElement>} [more]
  */
 function made(tag, text, more = {}) {
-  return Object.assign(document.createElement(tag), {textContent: text}, more);
+  return Object.assign(document.createElement(tag), {textContent: escaped(text)}, more);
 }
 
 class Page {
@@ -20,13 +20,13 @@ class Page {
     this.canvas = /** @type {HTMLCanvasElement} */ (byId("picture"));
     this.filter = /** @type {HTMLInputElement} */ (byId("filter"));
     this.groups = /** @type {HTMLSelectElement} */ (byId("group"));
-    this.layout = arrange(run);
+    this.painter = new Painter(this.canvas);
+    this.layout = this.painter.arrange(run, this.canvas.clientWidth);
     /** @type {View} */
     this.view = {begin: 0, end: run.ended};
     /** These message kinds are hidden by default because they are frequent and rarely informative. */
     this.hidden = new Set(["gossip", "session", "heartbeat"]);
     this.selection = select(run, "", this.hidden);
-    this.painter = new Painter(this.canvas);
     this.due = false;
   }
 
@@ -34,7 +34,7 @@ class Page {
     this.introduce();
     this.showVerdicts();
     for (const name of Object.keys(this.run.groups)) {
-      const words = name === "_meta_" ? "the cluster's metadata" : name.replace(/^[^/]*\//, "").replace(/-[^-]*$/, "");
+      const words = name === "_meta_" ? "the cluster's metadata" : streamOf(name);
       const shown = name ? `leaders of ${words}` : "no leader was recorded";
       this.groups.append(made("option", shown, /** @type {any} */ ({value: name})));
     }
@@ -47,8 +47,8 @@ class Page {
 
   introduce() {
     const {run} = this;
-    byId("title").textContent = `${run.headline} (${run.scenario}, seed ${run.seed})`;
-    byId("question").textContent = run.question;
+    byId("title").textContent = escaped(`${run.headline} (${run.scenario}, seed ${run.seed})`);
+    byId("question").textContent = escaped(run.question);
     byId("facts").textContent = run.facts;
   }
 
@@ -62,11 +62,18 @@ class Page {
     place.append(line);
     const list = document.createElement("ul");
     for (const property of broken) {
-      for (const finding of property.findings) {
+      const [first, ...rest] = property.findings.map((finding) => {
         const item = made("li", `${property.id}: `, {title: property.title});
-        item.append(...linked(run, finding).map((part) => this.link(part)));
-        list.append(item);
-      }
+        item.append(...linked(run, finding).map((part) => this.link(part, groupOf(run, finding))));
+        return item;
+      });
+      if (!first) continue;
+      list.append(first);
+      if (!rest.length) continue;
+      const fold = made("details", ""), others = made("ul", "");
+      others.append(...rest);
+      fold.append(made("summary", `${rest.length} more of ${property.id}`), others);
+      first.append(fold);
     }
     const table = document.createElement("table");
     for (const {id, kind, word, examined, title, note} of run.properties) {
@@ -81,10 +88,24 @@ class Page {
     place.append(list, details);
   }
 
-  /** @param {{text: string, value?: string, at?: number}} part */
-  link({text, value, at}) {
-    if (value !== undefined) return made("a", text, {onclick: () => this.follow(value)});
-    return at === undefined ? text : made("a", text, {onclick: () => this.show({begin: at - SECOND, end: at + SECOND})});
+  /**
+   * Return a part of a violation. A link shows its operation or its time in the lanes of the violation's group.
+   * @param {{text: string, value?: string, at?: number}} part
+   * @param {string | undefined} group
+   */
+  link({text, value, at}, group) {
+    if (value === undefined && at === undefined) return escaped(text);
+    const open = (/** @type {Event} */ event) => {
+      event.preventDefault();
+      this.groups.value = group ?? this.groups.options[0].value;
+      if (value !== undefined) this.follow(value);
+      if (at !== undefined) {
+        this.search("");
+        this.show({begin: at - SECOND, end: at + SECOND});
+      }
+      byId("controls").scrollIntoView();
+    };
+    return made("a", text, /** @type {any} */ ({href: "#", onclick: open}));
   }
 
   /**
@@ -120,7 +141,6 @@ class Page {
     const {begin, end} = lifetime(this.run, value), margin = Math.max(4 * MILLISECOND, (end - begin) * 0.2);
     this.search(value);
     this.show({begin: begin - margin, end: end + 2 * margin});
-    this.canvas.scrollIntoView({block: "nearest"});
   }
 
   /** @param {View} view */
@@ -156,6 +176,7 @@ class Page {
     this.due = true;
     requestAnimationFrame(() => {
       this.due = false;
+      if (this.painter.width !== this.canvas.clientWidth) this.layout = this.painter.arrange(this.run, this.canvas.clientWidth);
       const {run, layout, view, selection} = this, group = this.groups.value;
       this.painter.paint({run, layout, view, selection, group}, this.canvas.clientWidth);
       const hidden = underWay(run, view, selection.messages).length > ARROWS_MAX;
@@ -221,10 +242,10 @@ class Page {
       this.dragged = true;
       this.move(-event.movementX / (this.canvas.clientWidth - GUTTER));
     }
-    const hint = byId("hint"), text = this.told(event);
+    const hint = byId("hint"), text = escaped(this.told(event));
     hint.hidden = !text;
     hint.textContent = text;
-    hint.style.left = `${Math.min(event.clientX + 14, window.innerWidth - hint.offsetWidth - 12)}px`;
+    hint.style.left = `${Math.max(0, Math.min(event.clientX + 14, window.innerWidth - hint.offsetWidth - 12))}px`;
     const above = event.clientY + 24 + hint.offsetHeight > window.innerHeight;
     hint.style.top = `${above ? event.clientY - hint.offsetHeight - 12 : event.clientY + 18}px`;
   }
@@ -236,7 +257,7 @@ class Page {
       return;
     }
     const mark = this.painter.near(event.offsetX, event.offsetY), pinned = byId("pinned");
-    pinned.textContent = this.told(event);
+    pinned.textContent = escaped(this.told(event));
     pinned.hidden = !pinned.textContent;
     if (mark?.kind === "publish") this.follow(this.run.texts[this.run.publishes[mark.row][VALUE]]);
   }

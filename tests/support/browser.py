@@ -21,6 +21,7 @@ from tests.support.toolchains import chromium
 _TIMEOUT_SECONDS: Final = 60
 _SPECIAL_KEYS: Final[dict[str, dict[str, object]]] = {
     "Tab": {"windowsVirtualKeyCode": 9},
+    "Escape": {"windowsVirtualKeyCode": 27},
     "Enter": {"windowsVirtualKeyCode": 13, "text": "\r"},
 }
 _LISTENING: Final = re.compile(r"DevTools listening on (ws://\S+)")
@@ -106,6 +107,27 @@ class Browser:
         text = {"text": key} if len(key) == 1 else _SPECIAL_KEYS.get(key, {})
         self._call("Input.dispatchKeyEvent", type="keyDown", key=key, **text)
         self._call("Input.dispatchKeyEvent", type="keyUp", key=key)
+        self.frame()
+
+    def click(self, selector: str, count: int = 1) -> None:
+        """Scroll to the first element that matches, and click ``count`` times at its left edge without moving."""
+        box = self.ask(
+            f"(each => (each.scrollIntoView({{block: 'nearest'}}), each.getClientRects()[0].toJSON()))"
+            f"(document.querySelector({json.dumps(selector)}))"
+        )
+        assert isinstance(box, dict)
+        for number in range(1, count + 1):
+            for kind in ("mousePressed", "mouseReleased"):
+                self.pointer(kind, box["x"] + 5, box["y"] + 8, button="left", clickCount=number)
+
+    def type_text(self, selector: str, text: str) -> None:
+        """Replace the text of an input field, and leave the focus in it."""
+        self.ask(f"(each => (each.focus(), each.select()))(document.querySelector({json.dumps(selector)}))")
+        self._call("Input.insertText", text=text)
+
+    def resize(self, width: int, height: int) -> None:
+        """Give the page this size, which can be smaller than the smallest window."""
+        self._call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
         self.frame()
 
     def dark(self) -> None:

@@ -20,7 +20,7 @@ from sim.report import page
 from sim.report.content import Content, ServerLane, build_report_data
 from sim.report.page import render_html
 from sim.scenarios.registry import SCENARIOS
-from sim.scenarios.scenario import run
+from sim.scenarios.scenario import generate_plan, run
 from tests.sim.histories import acked, history, holds, led, unknown
 from tests.support.browser import Browser, browser
 
@@ -87,6 +87,15 @@ def test_server_downtime_is_shown_without_leader_records() -> None:
     past = history(Marked(8, Mark.KILLED, "n2"), Ended(20, 1, 1))
 
     assert build_report_data(past, check_history(past)).groups[""]["n2"].spans == ((0, 8, "up", 0), (8, 20, "down", 0))
+
+
+@cache
+def blacked_out() -> Content:
+    """Return the report content of a run in which three servers lose power at 15 s, and with it the stream."""
+    scenario = SCENARIOS["power_failure"]
+    setup = msgspec.structs.replace(scenario.setup, release="2.15.4")
+    outcome = run(scenario, 0, msgspec.structs.replace(generate_plan(scenario, 0), setup=setup), capture=True)
+    return build_report_data(outcome.history, outcome.result)
 
 
 def test_duplicated_and_lost_packets_each_get_a_row() -> None:
@@ -170,6 +179,44 @@ def test_page_supports_links_zoom_and_hover_in_a_browser(tmp_path: Path) -> None
             reader.pointer("mouseMoved", box[0] + 1200, box[1] + y)
             hints.add(str(reader.ask("document.getElementById('hint').textContent")))
         assert any("n1 at" in hint and "committed" in hint for hint in hints), hints
+        assert reader.errors == []
+
+
+MISPLACED_LABELS: Final = """
+new Promise((done) => {
+  const canvas = document.getElementById("picture"), pen = canvas.getContext("2d"), labels = [];
+  pen.fillText = (text, x, y) => text.length > 1 && labels.push({text, x, y, end: x + pen.measureText(text).width});
+  document.getElementById("group").onchange();
+  requestAnimationFrame(() => {
+    delete pen.fillText;
+    const meets = (a, b) => a !== b && Math.abs(a.y - b.y) < 11 && a.x < b.end && b.x < a.end;
+    const isMisplaced = (one) => one.x < 0 || one.end > canvas.clientWidth || labels.some((other) => meets(one, other));
+    done(labels.length > 10 ? labels.filter(isMisplaced).map((each) => each.text) : ["too few labels"]);
+  });
+})
+"""
+
+
+@pytest.mark.interop
+def test_labels_stay_apart_and_links_choose_their_group_in_a_narrow_window(tmp_path: Path) -> None:
+    """No label covers another or leaves the canvas. A direction override in the run's text is shown as an escape."""
+    file = tmp_path / "run.html"
+    file.write_text(render_html(msgspec.structs.replace(blacked_out(), question="a\u202eb 👩\u200d💻")), "utf-8")
+    with browser(tmp_path / "home") as reader:
+        reader.open(file)
+        assert reader.ask("document.getElementById('question').textContent") == "a\\u202eb 👩\u200d💻"
+        for width in (1280, 640, 390):
+            reader.resize(width, 800)
+            for key in ("0", "+", "ArrowRight", "0", "n", "n", "ArrowRight"):
+                reader.key(key)
+                assert reader.ask(MISPLACED_LABELS) == [], (width, key)
+            assert reader.ask("document.documentElement.scrollWidth <= innerWidth")
+
+        for violated, group in (("R4", "_meta_"), ("P3", next(iter(blacked_out().groups)))):
+            items = "[...document.querySelectorAll('#verdicts li')]"
+            reader.ask(f"{items}.find((each) => each.textContent.startsWith('{violated}')).querySelector('a').click()")
+            assert reader.ask("document.getElementById('group').value") == group
+            assert reader.ask("document.getElementById('picture').getBoundingClientRect().top < innerHeight / 2")
         assert reader.errors == []
 
 
