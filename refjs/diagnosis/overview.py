@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import islice
+from itertools import groupby, islice
 from typing import Final, NamedTuple, final
 
 from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
@@ -16,17 +17,20 @@ from refjs.core.types.time_text import format_time
 from refjs.core.wire import headers
 from refjs.diagnosis.effects import group_problems
 from refjs.diagnosis.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import client_label, printable
+from refjs.diagnosis.phrases import TEXT_MAX, client_label, printable
 from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_problems
 from refjs.diagnosis.record import Decision, list_with_effects
 from refjs.diagnosis.recorded_facts import RecordedFacts
 from refjs.diagnosis.recorder import Recorder
+from refjs.support.wording import escape_non_printable
 
 LISTED_MAX: Final = 200
-"""The number of problems, of streams, of consumers per stream and of connections that an overview lists."""
+"""The number of problems of one kind, of streams, of consumers per stream and of connections that an overview lists."""
 MESSAGES_MAX: Final = 25
 _REVISIONS_MAX: Final = 64
 """The longest history that a bucket can have."""
+SHOWN_BYTES_MAX: Final = 1 << 20
+"""The part of a selected message's payload that is shown. It is the default ``max_payload``."""
 _JSON_BYTES_MAX: Final = 16 << 10
 _JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[^\s"]')
 _SECRET_NAME: Final = re.compile(r"auth|token|secret|pass|pwd|key|cred|cookie|session|jwt|sig|seed", re.IGNORECASE)
@@ -78,14 +82,13 @@ class Overview:
         """Return the whole server in brief, and the selected stream in detail."""
         streams, problems = self._streams_and_problems
         listed = [each for each in streams if selection.find_stream.lower() in each.config.name.lower()]
+        listed.sort(key=self._rank)
         found: dict[str, object] = {
-            "problems": list_with_effects(
-                [replace(each, effects=each.effects[:LISTED_MAX]) for each in problems[:LISTED_MAX]]
-            ),
+            "problems": _list_problems(problems),
             "problem_count": len(problems),
             "placement": _describe_placement(streams),
             "offline_streams": [each.config.name for each in streams if each.outage],
-            "streams": [_describe_stream(each) for each in listed[:LISTED_MAX]],
+            "streams": [self._describe_stream(each) for each in listed[:LISTED_MAX]],
             "stream_count": len(listed),
             "selected": None,
             "messages": [],
@@ -104,7 +107,29 @@ class Overview:
             found = find_problems(facts)
         except UnseenError:
             streams, found = [], dedupe_and_add_fix_commands(facts, facts.server_conditions())
-        return streams, group_problems(facts, found)
+        return streams, [each for kind in _group_by_kind(group_problems(facts, found)) for each in kind]
+
+    @cached_property
+    def _ranks(self) -> dict[tuple[str, str, str], int]:
+        ranks: dict[tuple[str, str, str], int] = {}
+        for index, each in enumerate(self._streams_and_problems[1]):
+            for consumer in ("", each.consumer):
+                ranks.setdefault((each.account, each.stream, consumer), index)
+        return ranks
+
+    def _rank(self, stream: StreamFacts, consumer: str = "") -> int:
+        """Return the index of the first problem of a stream or a consumer, so that a shortened list still has it."""
+        return self._ranks.get((stream.account, stream.config.name, consumer), len(self._streams_and_problems[1]))
+
+    def _describe_stream(self, stream: StreamFacts, find_consumer: str = "") -> dict[str, object]:
+        found = _describe_stream(stream)
+        with suppress(UnseenError):
+            if stream.is_readable:
+                consumers = [each for each in stream.consumers.values() if find_consumer.lower() in each.name.lower()]
+                consumers.sort(key=lambda each: self._rank(stream, each.name))
+                found["consumers"] = [_describe_consumer(each) for each in consumers[:LISTED_MAX]]
+                found["consumer_count"] = len(consumers)
+        return found
 
     def _find_stream(self, selection: Selection) -> StreamFacts | None:
         accounts = [
@@ -113,7 +138,7 @@ class Overview:
         return next(filter(None, (self.facts.stream(each, selection.stream) for each in accounts)), None)
 
     def _describe_selected_stream(self, stream: StreamFacts, selection: Selection) -> dict[str, object]:
-        found = _describe_stream(stream, selection.find_item)
+        found = self._describe_stream(stream, selection.find_item)
         if stream.is_readable or self.facts.is_recorded:
             found["config"] = self._describe_config(stream_config_json(stream.config, None))
         with suppress(UnseenError):
@@ -123,8 +148,8 @@ class Overview:
         with suppress(UnseenError):
             if selection.seq and stream.is_readable:
                 message = stream.get_message(selection.seq)
-                lines = _indent_json(message.payload) if message and self.shows_payloads else []
-                found["message"] = self._describe_message(selection.seq, message) | ({"json": lines} if lines else {})
+                body = _describe_whole_payload(message.payload) if message and self.shows_payloads else {}
+                found["message"] = self._describe_message(selection.seq, message, SHOWN_BYTES_MAX) | body
         with suppress(UnseenError):
             if stream.config.name.startswith("KV_") and stream.is_readable:
                 keys = [
@@ -148,13 +173,14 @@ class Overview:
         seqs = range(newest, max(newest - MESSAGES_MAX, 0), -1)
         return [self._describe_message(seq, stream.get_message(seq)) for seq in seqs]
 
-    def _describe_message(self, seq: int, message: MessageFacts | None) -> dict[str, object]:
+    def _describe_message(self, seq: int, message: MessageFacts | None, limit: int = TEXT_MAX) -> dict[str, object]:
         if message is None:
             return {"seq": seq, "removed": True}
-        pairs = [(printable(name), printable(value)) for name, value in headers.parse(message.headers)[:LISTED_MAX]]
+        fields = headers.parse(message.headers)[:LISTED_MAX]
+        pairs = [(printable(name, limit), printable(value, limit)) for name, value in fields]
         return {
             "seq": seq,
-            "subject": printable(message.subject),
+            "subject": printable(message.subject, limit),
             "time": format_time(message.at),
             "size": len(message.payload),
             "headers": [[name, self._mask_secret(name, value)] for name, value in pairs],
@@ -170,6 +196,35 @@ class Overview:
     def _mask_secret(self, name: str, value: str) -> str:
         is_secret = _SECRET_NAME.search(name) or _SECRET_VALUE.search(value)
         return "(hidden)" if is_secret and not self.shows_secrets else value
+
+
+def _group_by_kind(findings: Iterable[Decision]) -> list[list[Decision]]:
+    """Return the findings that differ only in their place. Within one severity, a rare kind comes first."""
+    kinds: dict[object, list[Decision]] = {}
+    for each in findings:
+        kinds.setdefault((each.cause, each.severity, frozenset(one.cause for one in each.effects)), []).append(each)
+    runs = groupby(kinds.values(), key=lambda kind: kind[0].severity)
+    return [kind for _, run in runs for kind in sorted(run, key=len)]
+
+
+def _list_problems(problems: list[Decision]) -> list[dict[str, object]]:
+    """Return the first problems and effects of each kind. The field ``alike`` counts all of that kind."""
+    kept, counts = list[Decision](), list[int]()
+    for kind in _group_by_kind(problems):
+        for problem in kind[:LISTED_MAX]:
+            effects = [(each, len(alike)) for alike in _group_by_kind(problem.effects) for each in alike[:LISTED_MAX]]
+            kept.append(replace(problem, effects=tuple(each for each, _ in effects)))
+            counts += [len(kind), *(count for _, count in effects)]
+    return [each | {"alike": count} for each, count in zip(list_with_effects(kept), counts, strict=True)]
+
+
+def _describe_whole_payload(payload: bytes) -> dict[str, object]:
+    """Return the lines of indented JSON, or else the text and the number of bytes that it shows."""
+    if lines := _indent_json(payload):
+        return {"json": lines}
+    shown = payload[:SHOWN_BYTES_MAX]
+    text = escape_non_printable(shown.decode(errors="backslashreplace"), multiline=True)
+    return {"text": text, "text_size": len(shown)}
 
 
 def _indent_json(payload: bytes) -> list[str]:
@@ -214,7 +269,7 @@ def _describe_placement(streams: list[StreamFacts]) -> list[dict[str, object]]:
     ]
 
 
-def _describe_stream(stream: StreamFacts, find_consumer: str = "") -> dict[str, object]:
+def _describe_stream(stream: StreamFacts) -> dict[str, object]:
     config, contents, replicas = stream.config, stream.contents, stream.replicas
     found: dict[str, object] = {"name": config.name, "account": stream.account, "subjects": config.subjects}
     found |= {"retention": config.retention.value, "replicas": len(replicas.peers) or 1, "offline": bool(stream.outage)}
@@ -222,10 +277,6 @@ def _describe_stream(stream: StreamFacts, find_consumer: str = "") -> dict[str, 
     if stream.is_readable:
         found |= {"messages": contents.messages, "bytes": contents.size}
         found |= {"first_seq": contents.first_seq, "last_seq": contents.last_seq}
-        with suppress(UnseenError):
-            consumers = [each for each in stream.consumers.values() if find_consumer.lower() in each.name.lower()]
-            found["consumers"] = [_describe_consumer(each) for each in consumers[:LISTED_MAX]]
-            found["consumer_count"] = len(consumers)
     return found
 
 

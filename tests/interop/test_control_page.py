@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -11,11 +12,13 @@ from pathlib import Path
 
 import nats
 import pytest
+from nats.js.api import StreamSource
 
 from refjs.control import Control, LocalHub
 from refjs.testing import ClusterProcesses, RealServer
 from tests.explain.situations.deployment import retry
 from tests.support.browser import Browser, browser
+from tests.support.texts import DECEPTIVE_TEXTS, PEOPLES_TEXTS
 from tests.support.toolchains import BUILD
 from tests.support.web_page import fill_bucket, serve_page
 
@@ -44,6 +47,7 @@ def chromium(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 @pytest.fixture
 def server(chromium: Browser) -> Iterator[Control]:
     """A test server with data, whose page is open."""
+    chromium.resize(1360, 1000)
     with LocalHub() as control:
         control.freeze()
         asyncio.run(fill(control.url))
@@ -104,6 +108,181 @@ def test_the_page_moves_the_clock_and_changes_faults(server: Control, chromium: 
     expect(chromium, "status", "soon")
 
     assert (server.now() - before).total_seconds() == 30
+
+
+def expect_on_screen(page: Browser, selector: str) -> None:
+    """Wait until elements match, and each is wholly in the window with all of its text."""
+    check = """(each) => {
+      const box = each.getBoundingClientRect();
+      const isCut = each.scrollWidth > each.clientWidth + 1;
+      return !isCut && box.top > -1 && box.left > -1 && box.bottom < innerHeight + 1 && box.right < innerWidth + 1;
+    }"""
+    found = f"[...document.querySelectorAll({json.dumps(selector)})]"
+    page.wait_for(f"{found}.length > 0 && {found}.every({check})")
+
+
+def list_texts(page: Browser, selector: str) -> list[str]:
+    texts = page.ask(f"[...document.querySelectorAll({json.dumps(selector)})].map((each) => each.textContent)")
+    assert isinstance(texts, list)
+    return texts
+
+
+def has_window_width(page: Browser) -> bool:
+    return page.ask("document.documentElement.scrollWidth <= innerWidth") is True
+
+
+async def add_consumers(url: str, stream: str, names: list[str]) -> None:
+    """Create a stream with one message, which waits for each consumer."""
+    client = await nats.connect(url)
+    js = client.jetstream(timeout=60)
+    await js.add_stream(name=stream)
+    await js.publish(stream)
+    await asyncio.gather(*(js.add_consumer(stream, durable_name=each) for each in names))
+    await client.close()
+
+
+async def publish(url: str, bodies: list[bytes], headers: dict[str, str] | None = None) -> None:
+    """Store the bodies in the new stream ``BODIES``."""
+    client = await nats.connect(url)
+    js = client.jetstream(timeout=60)
+    await js.add_stream(name="BODIES")
+    for each in bodies:
+        await js.publish("BODIES", each, headers=headers)
+    await client.close()
+
+
+@pytest.mark.interop
+def test_equal_problems_are_folded_and_the_rare_one_comes_first(server: Control, chromium: Browser) -> None:
+    """The idle consumers are listed first by the server, and are more than an overview lists."""
+    asyncio.run(add_consumers(server.url, "AUDIT", [f"idle{number}" for number in range(210)]))
+    server.advance("1m")
+    expect(chromium, "problems", "210 similar problems")
+    for width in (1280, 640, 390):
+        chromium.resize(width, 800)
+        expect_on_screen(chromium, "#problems summary")
+        assert has_window_width(chromium), width
+    *rare, common = list_texts(chromium, "#problems summary")
+    assert (sum("ORDERS > billing" in each for each in rare), "similar problems" in common) == (1, True)
+
+    chromium.click("#problems li:has(summary strong) summary")
+    expect(chromium, "problems", "These are the first 200 of 210 problems.")
+    assert len(list_texts(chromium, "#problems li li summary")) == 200
+    assert chromium.errors == []
+
+
+async def add_four_problems(url: str) -> None:
+    """Add four kinds of problem to the blocked consumer of ``fill``."""
+    await add_consumers(url, "AUDIT", ["idle"])
+    client = await nats.connect(url)
+    js = client.jetstream(timeout=60)
+    await js.add_consumer("AUDIT", durable_name="pushed", deliver_subject="nobody.listens.on.this.long.subject")
+    await js.add_stream(name="FULL", max_msgs=1, discard="new")
+    await js.publish("FULL")
+    await js.add_stream(name="COPY", mirror=StreamSource("MISSING"))
+    await client.close()
+
+
+@pytest.mark.interop
+def test_five_problems_can_be_read_in_a_narrow_window(server: Control, chromium: Browser) -> None:
+    """Each headline wraps, and the first screen of a phone has all of them."""
+    asyncio.run(add_four_problems(server.url))
+    server.advance("1m")
+    for name in ("billing", "idle", "pushed", "FULL", "COPY"):
+        expect(chromium, "problems", name)
+    for width in (640, 390):
+        chromium.resize(width, 844)
+        expect_on_screen(chromium, "#problems summary")
+        assert has_window_width(chromium), width
+
+
+@pytest.mark.interop
+def test_body_is_shown_whole_and_as_it_was_written(server: Control, chromium: Browser) -> None:
+    """A long line wraps in a narrow window. Only characters that would deceive the reader are escaped."""
+    long, people = "QUJD" * 270 + "=", "\n\t".join(PEOPLES_TEXTS.values())
+    shown = {long: long, people: people, " ".join(DECEPTIVE_TEXTS): " ".join(DECEPTIVE_TEXTS.values())}
+    shown |= {f"\x1b[2J{MARKUP}": f"\\x1b[2J{MARKUP}"}
+    # The page escapes indented JSON itself.
+    texts = [*PEOPLES_TEXTS.values(), *DECEPTIVE_TEXTS]
+    escaped = [*PEOPLES_TEXTS.values(), *DECEPTIVE_TEXTS.values()]
+    shown |= {f'["{" ".join(texts)} {long}"]': f'[  "{" ".join(escaped)} {long}"]'}
+    asyncio.run(publish(server.url, [each.encode() for each in shown], {"Trace": long}))
+    chromium.resize(390, 800)
+    for seq, (body, text) in enumerate(shown.items(), 1):
+        chromium.ask(f"location.hash = 'stream=BODIES&seq={seq}'")
+        expect(chromium, "details", f"Payload ({len(body.encode()):,} bytes)")
+        assert list_texts(chromium, "#details pre") == [text]
+        assert f"Trace: {long}" in list_texts(chromium, "#details code")
+        assert has_window_width(chromium)
+        assert chromium.ask("(each => each.scrollWidth <= each.clientWidth)(document.querySelector('#details pre'))")
+    assert (chromium.ask("window.injected ?? 0"), chromium.errors) == (0, [])
+
+
+@pytest.mark.interop
+def test_huge_body_is_cut_at_a_stated_limit(
+    server: Control, chromium: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The limit is lowered, so that the test needs no server with a higher ``max_payload``."""
+    monkeypatch.setattr(sys.modules["refjs.diagnosis.overview"], "SHOWN_BYTES_MAX", 2_000)
+    asyncio.run(publish(server.url, [b"x" * 2_001]))
+    chromium.ask("location.hash = 'stream=BODIES&seq=1'")
+    expect(chromium, "details", "Payload (2,001 bytes)Only the first 2,000 bytes are shown.")
+    assert list_texts(chromium, "#details pre") == ["x" * 2_000]
+
+
+@pytest.mark.interop
+def test_fault_form_shows_its_error_and_adds_a_rule_once(server: Control, chromium: Browser) -> None:
+    """Neither a double click nor a second Enter adds a rule, and a double click heals only one."""
+    chromium.resize(390, 800)
+    chromium.ask("action.value = 'delay'")
+    chromium.type_text("#lasting", "5")
+    chromium.click("#fault button")
+    expect(chromium, "fault-status", "duration")
+    expect_on_screen(chromium, "#fault, #fault-status.error")
+    assert list_texts(chromium, "#fault-status.error")
+
+    chromium.type_text("#lasting", "5s")
+    chromium.click("#fault button", 2)
+    expect(chromium, "faults", "delay")
+    chromium.type_text("#lasting", "5s")
+    chromium.key("Enter")
+    expect(chromium, "fault-status", "This rule is already in force.")
+    assert len(server.faults()["faults"]) == 1
+
+    server.fault("duplicate")
+    expect(chromium, "faults", "duplicate")
+    chromium.click("#faults button", 2)
+    chromium.wait_for("!document.getElementById('faults').textContent.includes('delay')")
+    assert (len(server.faults()["faults"]), chromium.errors) == (1, [])
+
+
+@pytest.mark.interop
+def test_consumer_in_two_streams_is_chosen_by_its_stream(server: Control, chromium: Browser) -> None:
+    """The field for the stream does not affect a question about a subject, which hides it."""
+    asyncio.run(add_consumers(server.url, "AUDIT", ["billing"]))
+    chromium.ask("kind.value = 'consumer'; kind.onchange()")
+    chromium.type_text("#name", "billing")
+    chromium.key("Enter")
+    expect(chromium, "answer", "name the stream")
+    chromium.type_text("#in_stream", "ORDERS")
+    chromium.click("#ask button")
+    expect(chromium, "answer", "max_ack_pending")
+
+    chromium.ask("kind.value = 'subject'; kind.onchange()")
+    chromium.type_text("#name", "AUDIT")
+    chromium.key("Enter")
+    expect(chromium, "answer", "Subject AUDIT")
+    assert (list_texts(chromium, "#answer .error"), chromium.errors) == ([], [])
+
+
+@pytest.mark.interop
+@pytest.mark.usefixtures("server")
+def test_search_follows_each_change_of_its_field(chromium: Browser) -> None:
+    """Escape clears a search field, as its button does. The focus stays in the field."""
+    chromium.type_text("#find_stream", "nothing")
+    expect(chromium, "streams", "No stream was found.")
+    chromium.key("Escape")
+    expect(chromium, "streams", "ORDERS")
+    assert chromium.ask("location.hash") == ""
 
 
 @pytest.mark.slow
@@ -190,6 +369,7 @@ async def fill_with_problems(url: str) -> None:
 @pytest.mark.peer
 def test_page_names_a_killed_server_within_ten_seconds_and_shows_all_problems_at_once(chromium: Browser) -> None:
     """A message takes one line, JSON is indented, and a direction override is shown as an escape."""
+    chromium.resize(1360, 1000)
     with ClusterProcesses(RealServer, 3) as cluster:
         asyncio.run(fill_with_problems(cluster.urls[0]))
         with serve_page(cluster.urls[0], "--stream", "LOG\u202eGOL", "--seq", "25", "--payloads") as address:

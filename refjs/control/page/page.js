@@ -1,13 +1,17 @@
 // Polls the server, and operates the controls of a test server. `refjs explain --web` serves the same page read-only.
 
-import { byId, dateTime, decisions, draw, element, escapeText, formatDuration, formatTime, link, note, table } from "./elements.js";
+import {
+  byId, dateTime, decisions, draw, element, escapeLines, escapeText, formatDuration, formatTime, link, note, onFirstClick,
+  table,
+} from "./elements.js";
 import * as regions from "./regions.js";
-import { changeSelection, pick, readSelection, select, selectServer, takeToken } from "./selection.js";
+import { changeSelection, pick, readSelection, replaceSelection, select, selectServer, takeToken } from "./selection.js";
 
 const POLL_MS = 1000;
 const LISTED_MAX = 10;
-const INPUTS = ["symptom", "find_stream", "find_item"];
-const state = { token: "", frozen: false, isReadOnly: false };
+const TYPING_MS = 150;
+const SEARCHES = ["find_stream", "find_item"];
+const state = { token: "", frozen: false, isReadOnly: false, busy: new Set(), rules: new Map() };
 
 async function call(operation, fields = {}) {
   const headers = { "Content-Type": "application/json" };
@@ -27,7 +31,7 @@ async function call(operation, fields = {}) {
 function drawFaults(faults) {
   const row = (each) => [
     [each.fault, each.nearest_miss ? element("div", "muted", `Nearest miss: ${each.nearest_miss}`) : ""],
-    ...[each.matches, each.hits, link("Heal", `${each.id}`, () => act("heal", { id: each.id }))],
+    ...[each.matches, each.hits, link("Heal", `${each.id}`, () => act("heal", { id: each.id }, "fault-status"))],
   ];
   draw("faults", faults, () => table(["Fault", "Matches", "Hits", "Action"], faults.map(row), "No fault is in force."));
 }
@@ -61,10 +65,10 @@ async function refreshHeader(selection) {
   );
 }
 
-function say(message, isError = false) {
-  const text = message.split("\n").map(escapeText).join("\n");
-  byId("status").className = isError ? "error" : "";
-  if (byId("status").textContent !== text) byId("status").textContent = text;
+function say(message, isError = false, place = "status") {
+  const text = escapeLines(message);
+  byId(place).classList.toggle("error", isError);
+  if (byId(place).textContent !== text) byId(place).textContent = text;
 }
 
 let latest = 0;
@@ -110,45 +114,82 @@ async function refresh() {
 }
 
 async function showSelection(event) {
-  for (const id of INPUTS) byId(id).value = readSelection()[id] ?? "";
+  for (const id of ["symptom", ...SEARCHES]) byId(id).value = readSelection()[id] ?? "";
   await refresh();
   if (event?.detail?.movesFocus) byId("answer").focus();
 }
 
-async function act(operation, fields) {
+// Reports the text that `perform` returns in `place`, which is beside the control. Each place has one action at a time.
+async function report(place, perform) {
+  if (state.busy.has(place)) return;
+  state.busy.add(place);
   try {
-    say((await call(operation, fields)).text.slice(0, LISTED_MAX).join("\n"));
+    say((await perform()).text.slice(0, LISTED_MAX).join("\n"), false, place);
   } catch (error) {
-    say(error.message, true);
+    say(error.message, true, place);
   }
+  state.busy.delete(place);
+  byId(place).scrollIntoView({ block: "nearest" });
   await refresh();
 }
 
+const act = (operation, fields, place = "status") => report(place, () => call(operation, fields));
+
+async function addRule() {
+  const [action, on, subject, duration] = ["action", "on", "subject", "lasting"].map((id) => byId(id).value || undefined);
+  const key = JSON.stringify([readSelection().server, action, on, subject, duration]);
+  const isSame = (each) => `Fault ${each.id}: ${each.fault}` === state.rules.get(key);
+  if ((await call("faults")).faults.some(isSame)) return { text: ["This rule is already in force."] };
+  const reply = await call("fault", { action, on, subject, duration });
+  state.rules.set(key, reply.text[0]);
+  return reply;
+}
+
 function onSubmit(id, action) {
+  byId(id).querySelector("button").onclick = onFirstClick(() => {});
   byId(id).onsubmit = (event) => {
     event.preventDefault();
     action();
   };
 }
 
+function showFieldsOfKind() {
+  for (const label of document.querySelectorAll("[data-kinds]")) {
+    label.hidden = !label.dataset.kinds.split(" ").includes(byId("kind").value);
+  }
+}
+
+function ask() {
+  const read = (id) => (byId(id).closest("label").hidden ? "" : byId(id).value);
+  select({ stream: read("in_stream"), account: read("in_account"), [byId("kind").value]: byId("name").value });
+}
+
+let typing;
+
+function search({ target }) {
+  replaceSelection({ [target.id]: target.value });
+  clearTimeout(typing);
+  typing = setTimeout(refresh, TYPING_MS);
+}
+
 onSubmit("advance", () => act("advance", { duration: byId("duration").value }));
-onSubmit("ask", () => select({ [byId("kind").value]: byId("name").value }));
-onSubmit("fault", () => {
-  const [action, on, subject, duration] = ["action", "on", "subject", "lasting"].map((id) => byId(id).value || undefined);
-  act("fault", { action, on, subject, duration });
-});
+onSubmit("ask", ask);
+onSubmit("fault", () => report("fault-status", addRule));
 onSubmit("login", () => {
   state.token = byId("token").value;
   byId("token").value = "";
   refresh();
 });
 byId("next").onclick = () => act("next");
-byId("freeze").onclick = () => act(state.frozen ? "unfreeze" : "freeze");
+byId("freeze").onclick = onFirstClick(() => act(state.frozen ? "unfreeze" : "freeze"));
 byId("server").onchange = () => selectServer(byId("server").value);
-for (const id of INPUTS) byId(id).onchange = () => changeSelection({ [id]: byId(id).value });
+byId("kind").onchange = showFieldsOfKind;
+byId("symptom").onchange = () => changeSelection({ symptom: byId("symptom").value });
+for (const id of SEARCHES) byId(id).oninput = search;
 addEventListener("selection", showSelection);
 addEventListener("hashchange", showSelection);
 
+showFieldsOfKind();
 say("Examining the server…");
 await showSelection();
 for (let cost = 0; ; ) {

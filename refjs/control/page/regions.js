@@ -1,15 +1,15 @@
 // Draws the regions that a test server and any other server have in common.
 
 import {
-  byId, code, dateTime, decisions, draw, element, escapeText, heading, link, nestEffects, note, problemList, prose,
-  settings, subject, table, tag, timeline,
+  byId, code, dateTime, decisions, draw, element, escapeLines, escapeText, formatCount, groupByKind, heading, link,
+  nestEffects, note, noteRest, problemList, prose, settings, subject, table, tag, timeline,
 } from "./elements.js";
 import { changeSelection, pick, select } from "./selection.js";
 
+const NAMES_MAX = 20;
 const offline = () => tag("offline", "critical");
 const placeOf = (stream) => ({ stream: stream.name, account: stream.account });
-const noteRest = (list, count, noun) =>
-  count > list.length ? note(`These are the first ${list.length} of ${count} ${noun}.`) : "";
+const joinFirstFew = (names) => names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ", …" : "");
 const listHeaders = ({ headers }) => headers.map(([name, value]) => element("div", "", code(`${name}: ${value}`)));
 const showPayload = (each) => ("payload" in each ? code(each.payload) : element("span", "muted", `${each.size} bytes`));
 const oneLine = (...children) => element("div", "one-line", ...children);
@@ -27,21 +27,37 @@ function findSeverity(problems, stream, consumer) {
 
 const showMark = (thing, severity) => (thing.offline ? offline() : severity ? tag(severity) : "");
 
+// Returns the problems and the suspects that they lack. A consumer counts once, and has its other findings in `others`.
+function addSuspects(problems, suspects) {
+  const identify = (each) => JSON.stringify([each.account, each.stream, each.consumer ?? [each.cause]]);
+  const all = problems.map((each) => ({ ...each, others: [] }));
+  const listFindings = (problem) => [problem, ...(problem.effects ?? []), ...problem.others];
+  const owners = new Map(all.flatMap((problem) => listFindings(problem).map((each) => [identify(each), problem])));
+  for (const suspect of suspects) {
+    const owner = owners.get(identify(suspect));
+    if (!owner) {
+      all.push({ ...suspect, others: [] });
+      owners.set(identify(suspect), all.at(-1));
+    } else if (!listFindings(owner).some((each) => each.cause === suspect.cause)) {
+      owner.others.push(suspect);
+    }
+  }
+  return all;
+}
+
 // A test is too short for most conditions to become warnings, so a test server adds its `suspects`.
 export function drawProblems({ problems, problem_count: count, unseen = [], partial, not_examined: gaps = [] }, suspects) {
-  const isNew = (each) => !problems.some((other) => ["cause", "stream", "consumer"].every((key) => other[key] === each[key]));
   const causes = nestEffects(problems);
-  const all = [...causes, ...suspects.filter((each) => each.change && isNew(each))];
-  const lead = (each) => {
+  const all = addSuspects(causes, suspects.filter((each) => each.change));
+  const showPlace = (each) => {
     const name = [each.stream, each.consumer].filter(Boolean).join(" > ");
     const open = () => select({ ...pick(each, "stream", "account", "consumer"), symptom: "" });
-    return [tag(each.severity), " ", each.stream ? link(name, `${name} ${each.cause}`, open) : "", " "];
+    return each.stream ? element("span", "", link(name, `${name} ${each.cause}`, open), ":") : "";
   };
   const verdict = partial ? [tag("unknown", "warning"), " The examination is incomplete."] : [tag("ok", "good"), " Nothing is unusual."];
-  byId("problems-title").textContent = all.length ? `Problems (${Math.max(count, all.length)})` : "Problems";
-  draw("problems", [omitTimes(problems), all.length, omitTimes(suspects), count, unseen], () => [
-    all.length ? problemList(all, lead) : element("p", "", ...verdict),
-    noteRest(causes, count, "problems"),
+  byId("problems-title").textContent = all.length ? `Problems (${(count + all.length - causes.length).toLocaleString("en")})` : "Problems";
+  draw("problems", [omitTimes(problems), all.length, omitTimes(suspects), count, unseen, innerWidth], () => [
+    all.length ? problemList(all, showPlace) : element("p", "", ...verdict),
     ...unseen.map((each) => element("p", "muted", ...prose(each))),
     ...(all.length ? [] : gaps).map((each) => element("p", "muted", "Not examined: ", ...prose(each))),
   ]);
@@ -61,7 +77,7 @@ export function drawCluster({ placement, offline_streams: lost }, members) {
   };
   draw("cluster", [members, placement, lost], () => [
     table(["Server", "State", ...(placement.length ? ["Streams led", "Replicas held"] : [])], names.map(row), "No server is visible."),
-    lost.length ? element("p", "error", `Offline streams (${lost.length}): ${lost.join(", ")}`) : "",
+    lost.length ? element("p", "error", `Offline streams (${lost.length}): ${joinFirstFew(lost)}`) : "",
   ]);
 }
 
@@ -84,9 +100,11 @@ export function drawStreams({ streams, stream_count: count, selected, problems, 
     ];
   };
   const headings = ["Stream", "Subjects", ...(placement.length ? ["Servers"] : []), "Messages", "Bytes"];
+  const names = [...new Set(streams.map((each) => each.name))];
+  draw("stream-names", names, () => names.map((name) => new Option(escapeText(name), name)));
   draw("streams", [streams, count, chosen, marks], () => [
     table(headings, streams.map(row), "No stream was found."),
-    noteRest(streams, count, "streams"),
+    noteRest(streams.length, count, "stream"),
   ]);
 }
 
@@ -104,16 +122,17 @@ function drawConsumers(stream, problems, selection) {
   const marks = consumers.map((each) => findSeverity(problems, stream, each.name));
   const row = (each, index) => {
     const open = () => select({ ...placeOf(stream), consumer: each.name });
-    const values = [each.kind, each.num_pending, each.num_ack_pending, each.num_redelivered];
+    const values = [each.num_pending, each.num_ack_pending, each.num_redelivered];
     return [
       [link(each.name, each.name, open, each.name === selection.consumer), " ", showMark(each, marks[index])],
+      each.offline ? "" : each.kind,
       ...values.map((value) => (each.offline ? "unknown" : value)),
     ];
   };
   const headings = ["Consumer", "Kind", "Undelivered", "Unacknowledged", "Redelivered"];
   draw("consumers", [selection, stream.consumers, stream.consumer_count, marks], () => [
     table(headings, consumers.map(row), stream.consumers ? "No consumer was found." : "The consumers cannot be read."),
-    noteRest(consumers, stream.consumer_count, "consumers"),
+    noteRest(consumers.length, stream.consumer_count, "consumer"),
   ]);
 }
 
@@ -126,7 +145,7 @@ function drawKeys(stream, selection) {
   draw("keys", [selection, stream.keys, stream.key_count], () => {
     if (!stream.keys) return [];
     const keys = table(["Key", "Revision", "Stored at", "Value"], stream.keys.map(row), "No key was found.");
-    return [heading("Keys"), keys, noteRest(stream.keys, stream.key_count, "keys")];
+    return [heading("Keys"), keys, noteRest(stream.keys.length, stream.key_count, "key")];
   });
 }
 
@@ -136,7 +155,7 @@ function drawMessages(stream, messages, selection) {
     link(`${each.seq}`, `${each.seq}`, () => select({ ...placeOf(stream), key, seq: each.seq }), each.seq === seq),
     ...(each.removed
       ? ["", element("span", "muted", "not in the stream"), ""]
-      : [dateTime(each.time), subject(each.subject), summarize(each)]),
+      : [dateTime(each.time), oneLine(code(each.subject)), summarize(each)]),
   ];
   const oldest = messages.at(-1)?.seq ?? 0;
   const otherwise = stream.messages === 0 ? "This stream has no messages." : "No message could be read.";
@@ -180,8 +199,10 @@ export function drawAnswer(answer, selection) {
 }
 
 function showWholePayload(message) {
-  if (message.json) return element("pre", "", ...message.json.map((line) => element("div", "", code(line))));
-  return "payload" in message ? code(message.payload) : note("Start refjs explain with --payloads to see it.");
+  if (message.json) return [element("pre", "", ...message.json.map((line) => element("div", "", code(line))))];
+  if (!("text" in message)) return [note("Start refjs explain with --payloads to see it.")];
+  const text = Object.assign(element("pre", "text"), { textContent: escapeLines(message.text) });
+  return [message.text_size < message.size ? note(`Only the first ${formatCount(message.text_size, "byte")} are shown.`) : "", text];
 }
 
 export function drawDetails({ selected }, selection) {
@@ -191,9 +212,10 @@ export function drawDetails({ selected }, selection) {
     if (config) return [heading("Configuration"), settings(config)];
     if (!message?.headers) return [];
     return [
+      ...[heading("Subject"), subject(message.subject)],
       ...[heading("Headers"), ...(message.headers.length ? listHeaders(message) : [note("The message has no headers.")])],
-      heading(`Payload (${message.size} bytes)`),
-      showWholePayload(message),
+      heading(`Payload (${formatCount(message.size, "byte")})`),
+      ...showWholePayload(message),
     ];
   });
 }
@@ -203,7 +225,10 @@ export function drawHistory({ selected, now }, answer, isReadOnly) {
   const events = [...(answer?.history ?? [])];
   if (!events.length && message?.time && answer?.reasons) {
     events.push({ time: message.time, decision: `The message was stored with the subject \`${message.subject}\`.` });
-    events.push(...answer.reasons.map((each) => ({ ...each, time: now })));
+    for (const [first, ...rest] of groupByKind(answer.reasons)) {
+      const others = rest.length ? ` (${rest.length} more of this kind)` : "";
+      events.push({ ...first, decision: first.decision + others, time: now });
+    }
   }
   const limit = isReadOnly
     ? "This server keeps no record of deliveries and acks. The later entries show the state at the examination."

@@ -17,6 +17,8 @@ function navigate(selection, movesFocus) {
 }
 
 export const changeSelection = (changes) => navigate({ ...readSelection(), ...changes }, false);
+// Typing adds no entry to the browser's history.
+export const replaceSelection = (changes) => history.replaceState(null, "", encode({ ...readSelection(), ...changes }));
 export const selectServer = (server) => navigate({ server }, false);
 
 export function select(thing, movesFocus = true) {
