@@ -14,6 +14,7 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
 from refjs.diagnosis.phrases import backtick
 from refjs.diagnosis.record import Decision
+from refjs.support.wording import escape_non_printable
 
 _HISTORY_MAX: Final = 64
 """Client libraries refuse a bucket with a longer history."""
@@ -50,7 +51,7 @@ def format_command(action: str, names: list[str], *flags: str) -> str:
     """Return a ``nats`` command for a POSIX shell, or an empty string if a name cannot be shown as it is."""
     words = [*flags, "--", *names] if any(each.startswith("-") for each in names) else [*names, *flags]
     # The ``nats`` command reads further arguments from a file if an argument starts with "@".
-    is_safe = all(each.isprintable() and not each.startswith("@") for each in words)
+    is_safe = all(escape_non_printable(each) == each and not each.startswith("@") for each in words)
     return f"nats {action} {shlex.join(words)}" if is_safe else ""
 
 

@@ -17,7 +17,7 @@ from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError, collect_rule_
 from refjs.diagnosis.record import CONSUMER_ENDED, Decision
 
 _CONSUMERS_MAX: Final = 50
-"""The number of a stream's consumers that are examined for a symptom. Those with the largest backlog are chosen."""
+"""The number of a stream's consumers that are examined for their backlog, and again for their missing acks."""
 
 
 def list_all_streams(facts: Facts) -> list[StreamFacts]:
@@ -61,7 +61,9 @@ def find_candidate_causes(
     with suppress(UnseenError):
         chosen = [each for each in stream.consumers.values() if consumer in ("", each.name) and not each.config.direct]
         chosen = [each for each in chosen if not subject or each.filter_matches_subject(subject)] or chosen
-        for each in sorted(chosen, key=lambda each: -each.num_pending - each.num_ack_pending)[:_CONSUMERS_MAX]:
+        behind = sorted(chosen, key=lambda each: -each.num_pending - each.num_ack_pending)[:_CONSUMERS_MAX]
+        holding = sorted(chosen, key=lambda each: -each.num_ack_pending)[:_CONSUMERS_MAX]
+        for each in {each.name: each for each in (*behind, *(one for one in holding if one.num_ack_pending))}.values():
             state = ConsumerState(facts, stream, each)
             found += state.explain_conditions() + state.explain_events_and_settings()
         found += [] if stream.consumers else [about_streams.explain_no_consumer(stream)]
