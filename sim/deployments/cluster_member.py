@@ -144,7 +144,8 @@ class Member(Machine[MemberEvent]):
         self._adopt_weakening(profile if options.jetstream else Profile(), cluster)
         seed = self._rng.next64()
         self.node = Node(options, cluster, disk=disk, now=now, seed=seed, keys=keys, crypto=crypto, outside=outside)
-        self.judge.watch(self.node.broker)
+        if self._cluster.auditor.is_on:
+            self.judge.watch(self.node.broker)
         self.node.broker.engine.audit.watcher = self._cluster.history.note_sent
         Routes(self._world, self._route_port, self.node, self._step_node, self._rng).open(self._cluster.list_routes())
 
@@ -302,11 +303,12 @@ class Member(Machine[MemberEvent]):
         if has_left:
             self._report_left_groups(groups)
         self._report_to_observers(node, groups)
-        self.judge.start_models(node.broker)
+        if cluster.auditor.is_on:
+            self.judge.start_models(node.broker)
         if cluster.profiles[self.server.name].opens_streams_at_start:
             _compact_meta_log(node)
         self._audit_in -= 1
-        if self._audit_in == 0 and not self.server.disk.full:
+        if self._audit_in == 0 and cluster.auditor.is_on and not self.server.disk.full:
             self._check_disk_recovery(node)
         if cluster.history.capture is not None:
             self._capture_log_positions_and_counts(node, cluster.history.capture)
@@ -353,12 +355,13 @@ class Member(Machine[MemberEvent]):
             if group.is_paused:  # The replica may be in the middle of an entry, so only Raft can be judged.
                 observer.record_changes(seen, group.raft)
                 continue
-            if seen.applied != group.raft.state.applied:
+            if auditor.is_on and seen.applied != group.raft.state.applied:
                 self._check_stream_invariants(node, group)
             if group.memory_files is not None:
                 self._follow_memory_stream(node, group.name, is_volatile=group.memory_files.is_in_memory)
             if (
                 observer.record_changes(seen, group.raft)
+                and auditor.is_on
                 and jetstream is not None
                 and group.health <= ReplicaHealth.FENCED
             ):

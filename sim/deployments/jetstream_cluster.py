@@ -255,6 +255,8 @@ class JetStreamCluster(Served):
         """Record and audit the final state of every running server."""
         self._record_mirrors_and_sources()
         final_state.record_final_state(self.history, self._running_brokers(), self._applied_index)
+        if not self.auditor.is_on:
+            return
         for machine in self._machines.values():
             machine.check_state_and_leaks()
             if machine.server.life is ProcessState.RUNNING:

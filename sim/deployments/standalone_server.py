@@ -90,28 +90,33 @@ class _Machine(Machine[Event]):
         options = self.configuration.build_broker_options(self.configuration.build_server_options(self._server.name))
         options.resumes_copying_slowly = self.profiles[self._server.name].resumes_copying_slowly
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
-        self.judge.watch(self.broker)
+        if self._auditor.is_on:
+            self.judge.watch(self.broker)
 
     def step(self, event: Event, now: Nanos) -> None:
         assert self.broker is not None
-        disk = self._server.disk
         effects = self.broker.step(event, now)
-        self._steps += 1
-        self.judge.start_models(self.broker)
-        if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
-            sent = [each.data for each in effects if isinstance(each, Send)]
-            self._replies.check_turn(self.stream_hosts(), event.operations if isinstance(event, Received) else [], sent)
-            self._check_durable_if_no_fsync_awaited(effects, self.broker.engine.router.fsyncs)
-        for host in self.stream_hosts() if disk.is_healthy else []:
-            if not host.pause.is_on:
-                self._auditor.check_invariants_if_due(self._server.name, host.assignment.group, host.replica)
-        if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
-            self.check_disk_recovery()
+        if self._auditor.is_on:
+            self._audit_step(self.broker, event, effects)
         for effect in effects:
             self._perform_effect(effect)
         if self.broker.engine.gates.closed:
             for cue in list_long_work_cues(self.broker):
                 self._server.emit_cue(cue)
+
+    def _audit_step(self, broker: Broker, event: Event, effects: list[Effect]) -> None:
+        disk = self._server.disk
+        self._steps += 1
+        self.judge.start_models(broker)
+        if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
+            sent = [each.data for each in effects if isinstance(each, Send)]
+            self._replies.check_turn(self.stream_hosts(), event.operations if isinstance(event, Received) else [], sent)
+            self._check_durable_if_no_fsync_awaited(effects, broker.engine.router.fsyncs)
+        for host in self.stream_hosts() if disk.is_healthy else []:
+            if not host.pause.is_on:
+                self._auditor.check_invariants_if_due(self._server.name, host.assignment.group, host.replica)
+        if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
+            self.check_disk_recovery()
 
     def prepare_shutdown(self, now: Nanos) -> None:
         self.step(Stopping(), now)
@@ -204,10 +209,10 @@ class StandaloneServer(Served):
         name = leaf_node or setup.server_names[0]
         rng = world.stream(f"server {name}")
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
-        self._auditor = Auditor(history)
+        self.auditor = Auditor(history)
         if setup.sync_interval:
             sync_always = setup.sync_interval_ns == 0
-        self._machine = _Machine(self._server, rng, self._auditor, setup, sync_always=sync_always)
+        self._machine = _Machine(self._server, rng, self.auditor, setup, sync_always=sync_always)
         self._server.install(self._machine)
         self._server.disk.adopt(self._machine.profiles[name].disk_behaviour)
 
@@ -260,6 +265,8 @@ class StandaloneServer(Served):
         """Record the server's final state, and check its invariants."""
         self._record_mirrors_and_sources()
         final_state.record_final_state(self.history, self._running_brokers(), lambda _server, _group: 0)
+        if not self.auditor.is_on:
+            return
         for broker in self._running_brokers().values():
             broker.check_invariants()
         self._machine.check_disk_recovery()
@@ -267,7 +274,7 @@ class StandaloneServer(Served):
             self._machine.judge.record_overdue_timers(self._server.now())
         self._machine.judge.record_totals()
         for host in self._machine.stream_hosts():
-            self._auditor.compare_replica_states(self._server.name, host.assignment.group, 0, host.replica)
+            self.auditor.compare_replica_states(self._server.name, host.assignment.group, 0, host.replica)
         for broker in self._running_brokers().values():
             record_file_and_object_leaks(
                 self.history, self._server.name, self._server.disk, broker, self._machine.configuration.keys

@@ -22,10 +22,8 @@ def whatif() -> Scenario:
 def _deploy_servers(
     world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
 ) -> Cluster:
-    if setup.servers == 1:
-        server = StandaloneServer(world, network, history, setup, actions)
-        server.is_monitored = False
-        return server
-    cluster = JetStreamCluster(world, network, history, setup, actions)
-    cluster.is_monitored = False
-    return cluster
+    kind = StandaloneServer if setup.servers == 1 else JetStreamCluster
+    deployment = kind(world, network, history, setup, actions)
+    # These records serve only the checkers of other properties, and take time.
+    deployment.is_monitored = deployment.auditor.is_on = False
+    return deployment

@@ -73,11 +73,13 @@ def required_durable_state(replica: Replica) -> Promises:
 class Auditor:
     """Compares replica states and records every difference in the history."""
 
-    __slots__ = ("_due", "_first", "_logs", "_looks", "_steps", "history")
+    __slots__ = ("_due", "_first", "_logs", "_looks", "_steps", "history", "is_on")
 
     def __init__(self, history: History) -> None:
         self._logs: dict[str, CommittedAcks] = {}
         self.history = history
+        self.is_on = True
+        """Whether the simulator examines the state inside the servers. That never changes what they do."""
         self._first: dict[str, tuple[int, str, Facts]] = {}
         """For each group, the highest log index inspected, the first server seen at that index, and its state."""
         self._looks: dict[str, int] = {}
