@@ -239,6 +239,8 @@ class Member(Machine[MemberEvent]):
                 self.server.disk.discard(prefix)
                 self._forget_log(prefix.removesuffix("/"))
             self.node.end()
+        if (capture := self._cluster.history.capture) is not None:
+            capture.record_stop(self.server.name)
         self.node = None
         self._followed = 0
         self._leads, self._only_copies = {}, {}
@@ -405,10 +407,11 @@ class Member(Machine[MemberEvent]):
                 self.server.name, group.name, state.memory_log.last_index, state.commit, state.applied
             )
         assert node.broker.jetstream is not None
-        for streams in node.broker.jetstream.streams.values():
-            for name, host in streams.hosts.items():
-                store = host.replica.stream.store
-                capture.hold(self.server.name, name, len(store), store.last_seq)
+        hosts = [each for streams in node.broker.jetstream.streams.values() for each in streams.hosts.items()]
+        for name, host in hosts:
+            store = host.replica.stream.store
+            capture.hold(self.server.name, name, len(store), store.last_seq)
+        capture.record_absences(self.server.name, {each.name for each in node.groups()}, dict(hosts))
 
 
 def _find_group_state_machine(jetstream: JetStream, group: str) -> JetStream | Replica | None:

@@ -98,6 +98,26 @@ def blacked_out() -> Content:
     return build_report_data(outcome.history, outcome.result)
 
 
+@pytest.mark.long
+def test_lost_log_drops_at_the_power_failure() -> None:
+    """The servers never open the stream's log again, and they open the metadata log with fewer entries."""
+    shown = blacked_out()
+    for lanes in shown.groups.values():
+        for lane in lanes.values():
+            before = [row for row in lane.log if row[0] < 15 * SECOND][-1]
+            (after,) = [row for row in lane.log if row[0] == 15 * SECOND]
+            assert after[1] < before[1]
+    assert [lane.log[-1] for lane in next(iter(shown.groups.values())).values()] == [(15 * SECOND, 0, 0, 0)] * 3
+
+
+def test_log_that_survives_a_kill_does_not_drop() -> None:
+    """A restarted server can open a stream's log later than the metadata log."""
+    plan = Plan(heal_ms=13_000, end_ms=16_000, faults=(Kill(12_000, 500),))
+    outcome = run(SCENARIOS["leader_crash"], 3, plan, capture=True)
+    for lanes in build_report_data(outcome.history, outcome.result).groups.values():
+        assert all(last > 0 for lane in lanes.values() for at, last, *_ in lane.log if at >= 12 * SECOND)
+
+
 def test_duplicated_and_lost_packets_each_get_a_row() -> None:
     """A message that arrived twice has two rows, and one that was lost has one without arrival."""
     outcome = run(SCENARIOS["raft_group"], 1, PLAN, capture=True)
