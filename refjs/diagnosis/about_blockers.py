@@ -144,7 +144,7 @@ class Blockers:
             for each in self._facts.list_slow_clients()
             if each.closed_at >= since and 2 * unacked >= each.backlog and (not target or target in each.subjects)
         ]
-        if not clients or (self._is_max_ack_pending_reached() and consumer.acked_at > consumer.seen_at - SECOND):
+        if not clients:
             return []
         slow = max(clients, key=lambda each: each.closed_at)
         said = (
