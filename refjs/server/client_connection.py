@@ -94,7 +94,6 @@ class ClientConnection(SocketConnection):
         self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
         while self._ahead and not self._closing:
             self._parse_and_forward(self._ahead.popleft())
-        self._end_pause()
         super().connection_lost(exc)
 
     def _parse_and_forward(self, data: bytes) -> None:
@@ -155,7 +154,6 @@ class ClientConnection(SocketConnection):
     def _pause_reading(self) -> None:
         if not self._is_paused:
             self._is_paused = True
-            self._host.paused_publishers.with_input += 1
             self._transport.pause_reading()
 
     def _parse_queued_or_resume_reading(self) -> None:
@@ -166,10 +164,5 @@ class ClientConnection(SocketConnection):
             self._parse_and_forward(self._ahead.popleft())
             asyncio.get_running_loop().call_soon(self._parse_queued_or_resume_reading)
         else:
-            self._end_pause()
-            self._transport.resume_reading()
-
-    def _end_pause(self) -> None:
-        if self._is_paused:
             self._is_paused = False
-            self._host.paused_publishers.with_input -= 1
+            self._transport.resume_reading()

@@ -122,7 +122,7 @@ class EventLoop:
         self.left: Callable[[], None] = lambda: None
         """A callback that runs after the broker has cleaned up a closed connection."""
         self.passwords = PasswordPool()
-        self.syncs = SyncSchedule(disk, self._on_fsync_done, self.paused_publishers)
+        self.syncs = SyncSchedule(disk, self._on_fsync_done)
         self._on_failure = on_failure
         self._failed = False
         self._loop = asyncio.get_running_loop()

@@ -15,8 +15,6 @@ class PausedPublishers:
     """The callbacks that resume the paused connections, by the backlog for which they wait."""
 
     def __init__(self) -> None:
-        self.with_input = 0
-        """The number of clients that are not read because they have sent more than the server has handled."""
         self._waiting: dict[Callable[[], bool], list[Callable[[], None]]] = {}
 
     def resume_when_drained(self, persists: Callable[[], bool], resume: Callable[[], None]) -> None:

@@ -22,6 +22,8 @@ from refjs.server.layers.transport import Layer, Upper
 lazy from refjs.server.layers import certificates, tls
 
 _HANDSHAKE_RECORD: Final = 0x16
+_WRITE_SIZE: Final = 1 << 17
+"""OpenSSL's output buffer never shrinks, and each growth copies and wipes it."""
 _READ_SIZE: Final = 1 << 18
 _FAILED: Final = "TLS Handshake Failure"
 _HTTP_METHODS: Final = (b"GET ", b"HEAD ", b"POST ", b"PUT ", b"OPTIONS ")
@@ -136,9 +138,10 @@ class TlsLayer(Layer):
         """
         match self._state:
             case _State.SECURED:
-                with contextlib.suppress(ssl.SSLError):
-                    self._session.write(data)
-                self._write_pending_output()
+                for at in range(0, len(data), _WRITE_SIZE):
+                    with contextlib.suppress(ssl.SSLError):
+                        self._session.write(memoryview(data)[at : at + _WRITE_SIZE])
+                    self._write_pending_output()
             case _State.HANDSHAKE:
                 self._held.append(data)
             case _State.UNDECIDED | _State.PLAIN:

@@ -88,7 +88,6 @@ class FileDisk:
         """A thread that closes deleted files. Closing a deleted file frees its disk space, which can be slow."""
         self._closing: Future[None] | None = None
         self._unsynced: set[str] = set()
-        self._unsynced_bytes = 0
         self._syncing: dict[str, PendingSync] = {}
         """The files that another thread is currently fsyncing."""
         self._unsynced_directories: set[Path] = set()
@@ -115,7 +114,6 @@ class FileDisk:
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``. If only part of the data is written, the append is rolled back."""
         descriptor = self._appending.get(name)
-        self._unsynced_bytes += len(data)
         if descriptor is not None and not self._sync_always:  # Most messages are appended by this fast path.
             if name not in self._unsynced:
                 self._appending[name] = self._appending.pop(name)  # Mark the file as most recently used.
@@ -189,7 +187,6 @@ class FileDisk:
             descriptor = self._open_descriptor(path, os.O_WRONLY)
             try:
                 self._unsynced.add(name)
-                self._unsynced_bytes += len(data)
                 os.lseek(descriptor, at, os.SEEK_SET)
                 write_all(descriptor, data)
             finally:
@@ -302,8 +299,8 @@ class FileDisk:
 
     @property
     def is_synced(self) -> bool:
-        """Whether nothing was written since the latest ``begin_sync``."""
-        return not self._unsynced and not self._unsynced_directories
+        """Whether another fsync would have nothing to do, once the latest one has finished."""
+        return self._syncs.is_settled and not self._unsynced and not self._unsynced_directories
 
     def begin_sync(self) -> PendingSync:
         """Start an fsync of all data written so far.
@@ -321,17 +318,16 @@ class FileDisk:
             else:
                 descriptors.append((opened, path))
         later += sorted(self._unsynced_directories)
-        pending = PendingSync(descriptors, later, self._syncs, self._unsynced_bytes)
+        pending = PendingSync(descriptors, later, self._syncs)
         self._syncing = _unfinished_syncs(self._syncing) | dict.fromkeys(self._unsynced, pending)
         if self._syncing_directories or self._unsynced_directories:
             directories = dict.fromkeys(self._unsynced_directories, pending)
             self._syncing_directories = _unfinished_syncs(self._syncing_directories) | directories
-        self._unsynced_bytes = 0
         self._unsynced.clear()
         self._unsynced_directories.clear()
         if not POSIX:  # Windows cannot delete or replace a file that another thread has open.
             pending.finish()
-            return PendingSync([], [], self._syncs, 0)
+            return PendingSync([], [], self._syncs)
         return pending
 
     def _reopen_for_sync(self, name: str, path: Path) -> int | None:

@@ -1,4 +1,4 @@
-"""Decides when the fsyncs that the core requests begin, and in which thread they run (docs/decisions/0031).
+"""Decides when the fsyncs that the core requests begin (docs/decisions/0031).
 
 None of these choices affects durability: the core learns of an fsync only after all its earlier writes are on disk.
 """
@@ -8,46 +8,32 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from time import monotonic
 from typing import TYPE_CHECKING, Final, final
 
 from refjs.core.storage.disk import DiskError
-lazy from refjs.server.machine.sync_thread import SyncThread, finish_and_time
+lazy from refjs.server.machine.sync_thread import SyncThread
 
 if TYPE_CHECKING:
     from refjs.server.machine.files import FileDisk
-    from refjs.server.machine.syncs import PendingSync
-    from refjs.server.paused_publishers import PausedPublishers
 
 _POSTPONED_SECONDS: Final = 0.005
 """How long an fsync can be postponed if no message waits for it, such as one for unconfirmed acks."""
-_QUICK_SECONDS: Final = 0.001
-_QUICK_IN_A_ROW: Final = 8
-"""The event loop runs a small fsync itself after this many quick ones. A thread would add half of its duration."""
-_STALL_SECONDS: Final = 0.1
-_DISTRUST_SECONDS: Final = 600.0
-"""After a small fsync has stalled, the event loop runs none for this long."""
 
 
 @final
 class SyncSchedule:
     """The fsyncs of one server. One runs at a time, and serves all tickets that were requested before it began."""
 
-    def __init__(
-        self, disk: FileDisk | None, on_done: Callable[[list[int], Exception | None], None], paused: PausedPublishers
-    ) -> None:
+    def __init__(self, disk: FileDisk | None, on_done: Callable[[list[int], Exception | None], None]) -> None:
         self.is_awaited: Callable[[], bool] = lambda: True
         """Returns whether the core needs the next fsync at once."""
         self.postponed: asyncio.TimerHandle | None = None
         """The timer of a postponed fsync. While it is set, the caller must call ``advance`` after each turn."""
         self._on_done = on_done
-        self._paused = paused
         self._loop = asyncio.get_running_loop()
         self._thread: SyncThread | None = None
         self._tickets: list[int] = []
         self._is_busy = False
-        self._quick = 0
-        self._trusted_from = 0.0
         self.switch_disk(disk)
 
     def request(self, ticket: int) -> None:
@@ -92,36 +78,17 @@ class SyncSchedule:
         assert self._disk is not None, "a broker without a disk must not request an fsync"
         assert self._thread is not None
         try:
-            pending = self._disk.begin_sync()
+            self._thread.finish(self._disk.begin_sync(), partial(self._report_and_continue, tickets))
         except DiskError as error:
-            self._report(tickets, error)
-            return
-        report = partial(self._record_and_report, tickets, pending)
-        if pending.is_empty or (pending.is_small and self._can_wait_for_disk()):
-            report(*finish_and_time(pending))
-        else:
-            self._thread.finish(pending, report)
+            self._report_and_continue(tickets, error)
 
-    def _can_wait_for_disk(self) -> bool:
-        """Return whether the disk has been quick, and no input is known to be waiting."""
-        return self._quick >= _QUICK_IN_A_ROW and not self._paused.with_input and monotonic() >= self._trusted_from
-
-    def _record_and_report(
-        self, tickets: list[int], pending: PendingSync, error: Exception | None, seconds: float
-    ) -> None:
-        if pending.is_small and not pending.is_empty:
-            self._quick = self._quick + 1 if seconds < _QUICK_SECONDS else 0
-            if seconds > _STALL_SECONDS:
-                self._trusted_from = monotonic() + _DISTRUST_SECONDS
-        self._report(tickets, error)
-        # The core requests its next ticket only now, although this fsync may have covered that ticket's writes.
-        if self._tickets and not pending.is_empty and self._disk is not None and self._disk.is_synced:
-            self._begin()
-        else:
-            self.advance()
-
-    def _report(self, tickets: list[int], error: Exception | None) -> None:
+    def _report_and_continue(self, tickets: list[int], error: Exception | None) -> None:
         if error is not None:  # A second fsync can succeed even though the kernel has discarded the unwritten data.
             self._tickets = []
         self._on_done(tickets, error)
+        # The core requests its next ticket only now, although this fsync may have covered that ticket's writes.
+        if error is None and self._tickets and self._disk is not None and self._disk.is_synced:
+            tickets, self._tickets = self._tickets, []
+            self._on_done(tickets, None)
         self._is_busy = False
+        self.advance()

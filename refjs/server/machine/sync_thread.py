@@ -1,7 +1,8 @@
-"""The thread that runs the fsyncs for which the event loop must not wait.
+"""The thread that runs fsyncs, so that the event loop never blocks on the disk.
 
 Fsyncs have their own thread, because DNS lookups can occupy asyncio's shared thread pool for seconds. The result of an
-fsync is delivered by a callback, which has lower latency than an asyncio future.
+fsync is delivered by a callback, which has lower latency than an asyncio future. Fsync latency matters because every
+publish to a replicated stream waits for fsyncs on two servers.
 """
 
 from __future__ import annotations
@@ -11,24 +12,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
-from time import monotonic
 from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:
     from refjs.server.machine.syncs import PendingSync
 
-type OnSynced = Callable[[Exception | None, float], None]
-"""A callback that runs on the event loop after an fsync, and receives the result of ``finish_and_time``."""
-
-
-def finish_and_time(pending: PendingSync) -> tuple[Exception | None, float]:
-    """Run an fsync in this thread. Return its error or None, and its duration in seconds."""
-    started = monotonic()
-    try:
-        pending.finish()
-    except Exception as error:  # noqa: BLE001 - the event loop handles the error
-        return error, monotonic() - started
-    return None, monotonic() - started
+type OnSynced = Callable[[Exception | None], None]
+"""A callback that runs on the event loop after an fsync, and receives the error or None."""
 
 
 @final
@@ -54,6 +44,10 @@ class SyncThread:
     def _run_syncs(self) -> None:
         while (given := self._waiting.get()) is not None:
             pending, on_synced = given
-            result = finish_and_time(pending)
+            failure: Exception | None = None
+            try:
+                pending.finish()
+            except Exception as error:  # noqa: BLE001 - the event loop handles the error
+                failure = error
             with suppress(RuntimeError):  # The event loop has already been closed.
-                self._loop.call_soon_threadsafe(on_synced, *result)
+                self._loop.call_soon_threadsafe(on_synced, failure)

@@ -38,7 +38,6 @@ _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _NO_FULL_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 """The errors from a macOS file system that does not support ``F_FULLFSYNC``."""
 _CHUNK: Final = 1 << 20
-_SMALL_BYTES: Final = 64 << 10
 _NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _LOOKING: Final = ("read", "list")
 _OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
@@ -219,9 +218,9 @@ class StoreSyncs:
             self._record_failure("sync", path, error.errno or 0)
 
     @property
-    def has_no_backlog(self) -> bool:
-        """Whether ``sync_existing_files`` has nothing left to do."""
-        return self._are_remains_durable and not self._skipped
+    def is_settled(self) -> bool:
+        """Whether no fsync has failed, and ``sync_existing_files`` has nothing left to do."""
+        return self._are_remains_durable and not self._skipped and not self.failure
 
     def sync_existing_files(self) -> None:
         """Fsync all existing files of the store once, because a killed process may have left unsynced data.
@@ -232,7 +231,7 @@ class StoreSyncs:
         the next batch. Raise ``DiskError`` if the process cannot open files at all, and has no other way to sync them.
         """
         with self._lock:
-            if self.has_no_backlog:
+            if self._are_remains_durable and not self._skipped:
                 return
             with convert_os_to_disk_errors("sync", self.root):
                 paths = self._skipped if self._are_remains_durable else self._list_existing_paths()
@@ -323,11 +322,7 @@ class PendingSync:
     skipped if it was deleted before the fsync thread could open it.
     """
 
-    def __init__(self, descriptors: list[tuple[int, Path]], later: list[Path], syncs: StoreSyncs, size: int) -> None:
-        """``size`` is the number of bytes that were written since the previous batch."""
-        self.is_small = size <= _SMALL_BYTES and len(descriptors) <= 1 and not later and syncs.has_no_backlog
-        """Whether the batch is one short write, which takes about as long as the previous one."""
-        self.is_empty = self.is_small and not descriptors
+    def __init__(self, descriptors: list[tuple[int, Path]], later: list[Path], syncs: StoreSyncs) -> None:
         self._descriptors = descriptors
         self._later = later
         self._syncs = syncs

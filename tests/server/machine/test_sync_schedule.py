@@ -1,42 +1,35 @@
-"""When fsyncs begin, and in which thread they run."""
+"""When fsyncs begin."""
 
 from __future__ import annotations
 
 import asyncio
 import errno
 import os
-import threading
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import final
 
 import pytest
 
-from refjs.server.machine import sync_schedule, sync_thread
+from refjs.server.machine import sync_schedule
 from refjs.server.machine.files import FileDisk
 from refjs.server.machine.sync_schedule import SyncSchedule
-from refjs.server.paused_publishers import PausedPublishers
 
 
 @final
 class Rig:
-    """A schedule on a real store, whose fsyncs take ``seconds`` on a clock that the test controls."""
+    """A schedule on a real store, which counts the fsyncs and can fail one."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.disk, self.paused = FileDisk(folder / "store"), PausedPublishers()
+        self.disk = FileDisk(folder / "store")
         self.disk.append("log", b"x")
         self.disk.sync_now()
-        self.now, self.seconds, self.fails = 0.0, 0.0002, False
-        self.in_loop: list[bool] = []
-        """For each fsync, whether it has blocked the event loop."""
+        self.fsyncs, self.fails = 0, False
         self.after_report: Callable[[], None] = lambda: None
         monkeypatch.setattr(os, "fsync", self._fsync)
-        for module in (sync_schedule, sync_thread):
-            monkeypatch.setattr(module, "monotonic", lambda: self.now)
 
     def _fsync(self, _descriptor: int) -> None:
-        self.now += self.seconds
-        self.in_loop.append(threading.current_thread() is threading.main_thread())
+        self.fsyncs += 1
         if self.fails:
             self.fails = False
             raise OSError(errno.EIO, "broken")
@@ -48,7 +41,7 @@ class Rig:
     def run(self, scenario: Callable[[], Awaitable[None]]) -> None:
         async def run_and_close() -> None:
             self.reports = asyncio.Queue[tuple[list[int], bool]]()
-            self.schedule = SyncSchedule(self.disk, self._report, self.paused)
+            self.schedule = SyncSchedule(self.disk, self._report)
             try:
                 await asyncio.wait_for(scenario(), 60)
             finally:
@@ -56,15 +49,9 @@ class Rig:
 
         asyncio.run(run_and_close())
 
-    def write(self, ticket: int, size: int = 1) -> None:
-        self.disk.append("log", bytes(size))
+    def write(self, ticket: int) -> None:
+        self.disk.append("log", b"x")
         self.schedule.request(ticket)
-
-    async def blocks_loop(self, size: int = 1) -> bool:
-        """Write and fsync once, and return whether the event loop ran that fsync."""
-        self.write(1, size)
-        await self.reports.get()
-        return self.in_loop[-1]
 
 
 @pytest.fixture
@@ -89,7 +76,7 @@ def test_writes_of_one_loop_iteration_share_an_fsync(rig: Rig) -> None:
         rig.write(1)
         rig.write(2)
         assert [await rig.reports.get(), await rig.reports.get()] == [([1, 2], True), ([3], True)]
-        assert len(rig.in_loop) == 1
+        assert rig.fsyncs == 1
 
     rig.run(scenario)
 
@@ -102,7 +89,7 @@ def test_write_during_an_fsync_gets_its_own_fsync(rig: Rig) -> None:
         await asyncio.sleep(0)
         rig.write(2)
         assert [await rig.reports.get(), await rig.reports.get()] == [([1], True), ([2], True)]
-        assert len(rig.in_loop) == 2
+        assert rig.fsyncs == 2
 
     rig.run(scenario)
 
@@ -120,29 +107,18 @@ def test_fsync_that_nothing_awaits_is_postponed_but_still_happens(
         assert rig.schedule.postponed is not None
         rig.schedule.is_awaited = lambda: becomes_awaited
         rig.schedule.advance()
-        assert (await rig.reports.get(), len(rig.in_loop), rig.schedule.postponed) == (([1], True), 1, None)
+        assert (await rig.reports.get(), rig.fsyncs, rig.schedule.postponed) == (([1], True), 1, None)
 
     rig.run(scenario)
 
 
-def test_event_loop_runs_only_small_fsyncs_of_a_quick_disk_while_it_has_no_input(rig: Rig) -> None:
-    """One slow fsync sends the next ones to the thread, and a stall does so for minutes."""
-
-    async def scenario() -> None:
-        assert [await rig.blocks_loop() for _ in range(10)] == [False] * 8 + [True] * 2
-        assert not await rig.blocks_loop(1 << 20)
-        rig.paused.with_input = 1
-        assert not await rig.blocks_loop()
-        rig.paused.with_input = 0
-        for seconds, expected in ((0.01, [False] * 8 + [True]), (2, [False] * 9)):
-            rig.seconds = seconds
-            assert await rig.blocks_loop()
-            rig.seconds = 0.0002
-            assert [await rig.blocks_loop() for _ in range(9)] == expected
-        rig.now += 3600
-        assert await rig.blocks_loop()
-
-    rig.run(scenario)
+def test_store_of_a_killed_server_is_not_synced_before_its_first_fsync(tmp_path: Path) -> None:
+    """Its files may be only in the page cache, although this process has written nothing."""
+    disk = FileDisk(tmp_path / "store")
+    assert not disk.is_synced
+    disk.sync_now()
+    assert disk.is_synced
+    disk.close()
 
 
 def test_no_ticket_succeeds_after_a_failed_fsync(rig: Rig) -> None:

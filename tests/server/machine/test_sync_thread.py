@@ -27,7 +27,7 @@ def test_failed_sync_is_reported_to_the_event_loop(tmp_path: Path, monkeypatch: 
         syncs, reported = SyncThread(), asyncio.Queue[str]()
         for _ in range(2):
             disk.append("log", b"x")
-            syncs.finish(disk.begin_sync(), lambda error, _seconds: reported.put_nowait(str(error)))
+            syncs.finish(disk.begin_sync(), lambda error: reported.put_nowait(str(error)))
         heard = [await reported.get(), await reported.get()]
         syncs.close()
         return heard
@@ -44,7 +44,7 @@ def test_a_sync_may_outlive_the_event_loop(tmp_path: Path, monkeypatch: pytest.M
 
     async def scenario() -> None:
         syncs = SyncThread()
-        syncs.finish(disk.begin_sync(), lambda *result: raised.append(result))
+        syncs.finish(disk.begin_sync(), raised.append)
         syncs.close()
 
     def finish_late(_pending: PendingSync) -> None:
