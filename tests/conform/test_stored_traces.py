@@ -19,7 +19,7 @@ from refjs.core.types.profile import profile
 from tests.conftest import CORE_IS_COMPILED
 from tools.trace_corpus.__main__ import choose, explore
 from tools.trace_corpus.reach import Meter
-from tools.trace_corpus.variation import name_trace
+from tools.trace_corpus.variation import depends_on_timers, name_trace
 
 SAMPLE = 293
 """One case in this many is run, which gives several cases from each family."""
@@ -103,3 +103,10 @@ def test_renewal_keeps_new_pairs_and_drops_the_traces_on_which_the_peer_differs(
     assert max(len(case.trace.steps) for case in chosen) <= max(len(each.case.trace.steps) for each in candidates)
     write_cases(tmp_path / "corpus", chosen)
     assert list(read_cases(tmp_path / "corpus")) == chosen
+
+
+def test_no_random_trace_with_timers_runs_as_a_vector() -> None:
+    """A vector has no margin for two timers that race, so a correct server would fail some runs."""
+    random = [case for case in read_corpus() if case.title and case.name.startswith("corpus/")]
+    assert len(random) > 500
+    assert [case.name for case in random if depends_on_timers(case.trace)] == []

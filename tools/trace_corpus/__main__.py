@@ -35,7 +35,7 @@ from refjs.testing.peer import built_nats_server
 from tests.released_server import build_nats_server
 from tools.trace_corpus.choice import Candidate, add_pairs, order_by_gain, shorten
 from tools.trace_corpus.reach import Meter, Pairs
-from tools.trace_corpus.variation import TITLE, can_vary, draw_trace, is_quick, name_trace
+from tools.trace_corpus.variation import TITLE, can_vary, depends_on_timers, draw_trace, is_quick, name_trace
 
 _SIZE: Final = 3_000
 """A hunt of ten minutes on two cores plays about this many traces without timers."""
@@ -110,9 +110,13 @@ def find_differing_on_nats_server(cases: Sequence[Case]) -> set[str]:
 
 
 def keep_titles_of_vectors(corpus: Sequence[Case]) -> list[Case]:
-    """Remove the title of each trace that is no named case, and that nats-server does not pass quickly as a vector."""
+    """Remove the title of each trace that is no named case, and that nats-server does not pass quickly as a vector.
+
+    A random trace with timers loses its title too. Its timers can be close enough to race, and a vector has no margin.
+    """
     passed = {case.name for case in read_named_cases()}
-    others = [case._replace(title=case.title or TITLE) for case in corpus if case.name not in passed]
+    untimed = [case for case in corpus if not depends_on_timers(case.trace)]
+    others = [case._replace(title=case.title or TITLE) for case in untimed if case.name not in passed]
     with OwnedServer(_START) as server, convert_cases_in_background(others) as (entries, by_id):
         report = check_server(server.url, [], jobs=_JOBS, more=entries)
     quick = [each for each in report.outcomes if each.verdict is Verdict.PASSED and each.elapsed < _VECTOR_TIME_MAX]

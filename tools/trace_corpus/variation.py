@@ -44,6 +44,11 @@ def can_vary(trace: Trace) -> bool:
     return creates and is_plain and len(trace.steps) < _STEPS_MAX and not needs_global_subjects(trace)
 
 
+def depends_on_timers(trace: Trace) -> bool:
+    """Return whether a timer can fire while the trace is played."""
+    return restart_or_timing_requirement(trace) is Need.TIME or settings.starts_short_timer(trace)
+
+
 def is_quick(trace: Trace) -> bool:
     """Return whether a trace ends long before the default timers of a server. A timed one is played in real time."""
     is_timed = restart_or_timing_requirement(trace) is not Need.NOTHING
