@@ -17,6 +17,8 @@ from tests.support.manual import API_PAGE, read_pages, read_programs, sections
 from tools.tidy import ROOT
 
 TEXT: Final = sections("reference/python-api.md")
+PROGRESS: Final = re.compile(r"(?m)^.* \(\d+:\d\d\)\n")
+"""Matches the progress line of work that takes over three seconds, as it can on a busy machine."""
 DOTTED_NAME: Final = r"`((?:refjs|sim|models)\.[\w.]*\w)[`(]"
 PACKAGES: Final = (
     "refjs.testing",
@@ -68,7 +70,8 @@ def test_example_prints_its_documented_output(example: Example, tmp_path: Path) 
     command = [sys.executable, "-W", "error", "-c", example.code]
     environment = {"PYTHONPATH": str(ROOT), "MPLBACKEND": "agg", "HOME": str(tmp_path)}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
-    assert (done.stderr, done.stdout) == ("", done.stdout if example.output is None else example.output)
+    complaints = PROGRESS.sub("", done.stderr)
+    assert (complaints, done.stdout) == ("", done.stdout if example.output is None else example.output)
 
 
 def imported(code: str) -> set[tuple[str, str]]:
