@@ -25,6 +25,7 @@ from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.types.log_line import Level
 from refjs.server.layers.transport import Layer, Transport, Upper
+from refjs.server.layers.websocket_frames import split_into_messages
 
 _PATH: Final = "/leafnode"
 
@@ -82,9 +83,9 @@ class WebSocketClientLayer(Layer):
             self._upper.close("Client Closed")
 
     def write(self, data: bytes) -> None:
-        """Write ``data`` as one WebSocket message."""
+        """Write ``data`` as WebSocket messages."""
         if self._accepted:
-            self.write_raw(self._socket.send(BytesMessage(data)))
+            self.write_raw(b"".join([self._socket.send(BytesMessage(each)) for each in split_into_messages(data)]))
 
     def close(self, reason: str = "") -> None:
         """Close the connection after the write buffer is flushed."""

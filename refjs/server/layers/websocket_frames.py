@@ -23,6 +23,8 @@ _END_OF_MESSAGE: Final = b"\0\0\xff\xff"
 """The trailing bytes that a sender removes from each compressed message (RFC 7692, section 7.2.1)."""
 _NOT_WORTH_DEFLATING: Final = 64
 _REASON_MAX: Final = 123
+_MESSAGE_MAX: Final = 60 << 10
+"""Peers close the connection if a message is too large. This size has a 16-bit length, even after compression."""
 
 _FAULTS: Final = {
     "Invalid attempt to fragment control frame": "control frame does not have final bit set",
@@ -50,6 +52,11 @@ _STATUS: Final = {
 
 If a reason is not in this table, the server closes the connection without a WebSocket close frame.
 """
+
+
+def split_into_messages(data: bytes) -> list[bytes]:
+    """Return the payloads of the WebSocket messages that carry ``data``."""
+    return [data[start : start + _MESSAGE_MAX] for start in range(0, len(data) or 1, _MESSAGE_MAX)]
 
 
 class ReceivedFrames(NamedTuple):
@@ -111,12 +118,12 @@ class Frames:
         return None
 
     def encode_message(self, data: bytes) -> bytes:
-        """Encode ``data`` as one binary WebSocket message.
+        """Encode ``data`` as binary WebSocket messages.
 
         If compression was negotiated, all but very small messages are compressed.
         """
         protocol = self._deflated if self._compressed and len(data) > _NOT_WORTH_DEFLATING else self._plain
-        return bytes(protocol.send_data(data))
+        return b"".join([protocol.send_data(each) for each in split_into_messages(data)])
 
     def close_frame(self, reason: str) -> bytes:
         """Return the close frame for a close reason, or empty bytes if that reason has no close frame."""

@@ -130,7 +130,7 @@ class WebSocketLayer(Layer):
             self._read_frames(self._frames, data)
 
     def write(self, data: bytes) -> None:
-        """Write ``data`` as one WebSocket message."""
+        """Write ``data`` as WebSocket messages."""
         if self._frames is not None and not self._closed:
             self.write_raw(self._frames.encode_message(data))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import tracemalloc
 from itertools import pairwise
 
@@ -59,6 +60,17 @@ def test_outgoing_frame_is_compressed_only_if_negotiated(body: bytes, compressed
     ((first, payload),) = frames(Frames(compressed=compressed, max_payload=lambda: 1 << 20).encode_message(body))
     assert payload == body
     assert first == (0xC2 if compressed and len(body) > 64 else 0x82)
+
+
+@pytest.mark.parametrize("compressed", [False, True])
+def test_large_output_is_split_into_messages_that_clients_accept(compressed: bool) -> None:  # noqa: FBT001 (pytest passes it)
+    """nats.go closes the connection if a frame with a 64-bit length exceeds eight times ``max_payload``."""
+    body = random.Random(1).randbytes(200_000)
+    encoded = Frames(compressed=compressed, max_payload=lambda: 1024).encode_message(body)
+    sent = frames(encoded)
+    assert b"".join(payload for _, payload in sent) == body
+    assert {first for first, _ in sent} == {0xC2 if compressed else 0x82}
+    assert max(len(payload) for _, payload in sent) < 65_000
 
 
 def noise() -> st.SearchStrategy[bytes]:
