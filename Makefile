@@ -92,8 +92,8 @@ wheel: $(CURRENT) ## | build dist/*.whl with the compiled core
 	@REFJS_CORE=compiled $(BIN)/python -m pip wheel --no-deps --no-build-isolation --wheel-dir dist .
 	@ls dist/*.whl
 
-bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
-	@$(BIN)/python -m benchmarks
+bench: $(CURRENT) ## 20 min | time every feature beside nats-server, and print the worst first; BENCH="--only backup" passes options
+	@$(BIN)/python -m benchmarks.wide $(BENCH)
 
 nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
 	@$(BIN)/python -m tools.nightly $(PART)

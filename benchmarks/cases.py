@@ -9,22 +9,21 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from enum import Enum, unique
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from benchmarks.load import BLOCK
+from benchmarks.load import BLOCK, count_stored, store_messages
 from refjs.support.processes.ports import find_free_port
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 COMPILED: Final = ROOT / "build" / "compiled"
 INTERPRETED: Final = "refjs"
+REFERENCE: Final = "nats-server"
 PERIODIC_FSYNC: Final = "jetstream { sync_interval: 2m }"
 """The default of nats-server. refjs would otherwise wait for an fsync before each acknowledgement."""
-_RUN_SECONDS: Final = 300
 _KIBIBYTE: Final = 1024
 _MEBIBYTE: Final = 1 << 20
 _START_SECONDS: Final = 15
@@ -42,6 +41,8 @@ class Target:
 
     name: str
     kind: Callable[..., ServerProcess]
+    sync_interval: str = "always"
+    """Its setting in the wide benchmark. This value is the default of refjs."""
 
     def start(self, config: str) -> ServerProcess:
         """Return a server with this configuration, which is not running yet."""
@@ -50,97 +51,56 @@ class Target:
 
 @dataclass(frozen=True)
 class Setting:
-    """What one measurement is taken on: a target, a server of it that runs already, and how much time there is."""
+    """What one measurement is taken on, and how much time there is."""
 
     target: Target
-    server: ServerProcess
     quick: bool
-
-
-@unique
-class Better(Enum):
-    """Which way a figure is good."""
-
-    HIGHER = "higher"
-    LOWER = "lower"
 
 
 @dataclass(frozen=True)
 class Case:
-    """One row of the table; ``measure`` returns its figure."""
+    """One row of a table. ``measure`` returns its figure, and a lower figure is better."""
 
     name: str
     unit: str
-    better: Better
     measure: Callable[[Setting], float]
 
 
 @dataclass
-class Row:
-    """The figures of a case by target, one per repetition; ``problems`` where there is none."""
+class Figures:
+    """The figures of one row by target, one for each repetition. ``problems`` says why a target has too few."""
 
-    case: Case
-    figures: dict[str, list[float]] = field(default_factory=dict)
+    is_rate: bool = True
+    """Whether a higher figure is better."""
+    taken: dict[str, list[float]] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
+
+    def add(self, target: str, figure: float) -> None:
+        """Record the figure of the next repetition."""
+        self.taken.setdefault(target, []).append(figure)
 
     def median(self, target: str) -> float | None:
         """Return the middle figure."""
-        return statistics.median(self.figures[target]) if self.figures.get(target) else None
+        return statistics.median(self.taken[target]) if target in self.taken else None
 
     def ratio(self, target: str, reference: str) -> float | None:
         """Return the median of ``ratios``, or None if a figure is missing."""
         ratios = self.ratios(target, reference)
-        return statistics.median(ratios) if ratios else None
+        return statistics.median(ratios) if ratios and target not in self.problems else None
 
     def ratios(self, target: str, reference: str) -> list[float]:
         """Return how many times better than ``reference`` the target was in each repetition, whatever the unit."""
-        pairs = zip(self.figures.get(target, ()), self.figures.get(reference, ()), strict=False)
-        is_rate = self.case.better is Better.HIGHER
-        return [mine / theirs if is_rate else theirs / mine for mine, theirs in pairs if mine and theirs]
+        pairs = zip(self.taken.get(target, ()), self.taken.get(reference, ()), strict=False)
+        return [mine / theirs if self.is_rate else theirs / mine for mine, theirs in pairs if mine and theirs]
 
 
 def targets(nats_server: Path | None) -> list[Target]:
     """Return who can be measured here, the reference first."""
-    found = [] if nats_server is None else [Target("nats-server", partial(RealServer, binary=nats_server))]
+    found = [] if nats_server is None else [Target(REFERENCE, partial(RealServer, binary=nats_server))]
     found.append(Target(INTERPRETED, RefjsServer))
     if (COMPILED / ".compiled").exists():
         found.append(Target("refjs compiled", partial(RefjsServer, package_root=COMPILED)))
     return found
-
-
-def load(case: str, server: ServerProcess, count: int) -> float:
-    """Run the generator against ``server`` and return its seconds."""
-    command = [sys.executable, "-m", "benchmarks.load", case, str(server.port), str(count)]
-    try:
-        ran = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=_RUN_SECONDS)
-    except subprocess.TimeoutExpired as error:
-        raise MeasurementError(f"not done after {_RUN_SECONDS} s") from error
-    if ran.returncode != 0:
-        raise MeasurementError((ran.stderr.strip() or ran.stdout.strip()).splitlines()[-1])
-    return float(ran.stdout)
-
-
-def _rate(case: str, full: int, quick: int) -> Callable[[Setting], float]:
-    def measure(setting: Setting) -> float:
-        count = quick if setting.quick else full
-        return count / load(case, setting.server, count)
-
-    return measure
-
-
-def _latency(case: str, full: int, quick: int) -> Callable[[Setting], float]:
-    def measure(setting: Setting) -> float:
-        return load(case, setting.server, quick if setting.quick else full) * 1_000_000
-
-    return measure
-
-
-def _synced_publish(setting: Setting) -> float:
-    """Messages a second into a stream on disk, where an acknowledgement means that the disk has them."""
-    count = BLOCK * (10 if setting.quick else 100)
-    with setting.target.start("jetstream { sync_interval: always }") as server:
-        load("publish_to_file", server, BLOCK)
-        return count / load("publish_to_file", server, count)
 
 
 def _start_up(reached: Callable[[int], bool]) -> Callable[[Setting], float]:
@@ -196,9 +156,9 @@ def _memory(setting: Setting) -> float:
     """Bytes of resident memory by which the server grows for each message of a memory stream."""
     count = BLOCK * (40 if setting.quick else 400)
     with setting.target.start("") as server:
-        load("publish", server, BLOCK * 8)
+        store_messages(server.port, "memory", BLOCK * 8)
         before = _resident(server.pid)
-        load("store", server, count)
+        store_messages(server.port, "memory", count)
         return (_resident(server.pid) - before) / count
 
 
@@ -219,9 +179,9 @@ def _filled(target: Target, *, quick: bool) -> _Filled:
     server = target.start(PERIODIC_FSYNC)
     server.store_dir = Path(home.name)
     with server:
-        load("publish_to_file", server, BLOCK * 20)
+        store_messages(server.port, "file", BLOCK * 20)
         before = _resident(server.pid)
-        load("store_on_disk", server, count)
+        store_messages(server.port, "file", count)
         memory = (_resident(server.pid) - before) / count
         server.kill()
     return _Filled(home, count, memory)
@@ -235,7 +195,8 @@ def _recovery(setting: Setting) -> float:
     started = time.perf_counter()
     with server:
         taken = time.perf_counter() - started
-        load("count_stored", server, filled.count)
+        if (stored := count_stored(server.port)) != filled.count:
+            raise MeasurementError(f"{stored} of {filled.count} messages are there")
         server.kill()
     return taken * 1000
 
@@ -256,23 +217,11 @@ def _resident(pid: int) -> int:
 
 
 CASES: Final = (
-    Case("core publish to subscribe", "msg/s", Better.HIGHER, _rate("core", BLOCK * 800, BLOCK * 200)),
-    Case("... to 512 subjects in turn", "msg/s", Better.HIGHER, _rate("subjects", BLOCK * 800, BLOCK * 200)),
-    Case("... on 50 connections", "msg/s", Better.HIGHER, _rate("core_50", BLOCK * 800, BLOCK * 200)),
-    Case("... to 50 subscribers", "deliveries/s", Better.HIGHER, _rate("fan_out", 1_600_000, 320_000)),
-    Case("request to reply", "µs, median", Better.LOWER, _latency("request", 5_000, 1_500)),
-    Case("request to reply, 50 at a time", "µs, median", Better.LOWER, _latency("request_50", 20_000, 5_000)),
-    Case("JetStream publish, pipelined", "msg/s", Better.HIGHER, _rate("publish", BLOCK * 200, BLOCK * 60)),
-    Case("... to a stream on disk", "msg/s", Better.HIGHER, _rate("publish_to_file", BLOCK * 200, BLOCK * 60)),
-    Case("... synced before each answer", "msg/s", Better.HIGHER, _synced_publish),
-    Case("JetStream publish, one at a time", "msg/s", Better.HIGHER, _rate("one_by_one", 5_000, 1_500)),
-    Case("pull in batches, each acknowledged", "msg/s", Better.HIGHER, _rate("pull", 100_000, 30_000)),
-    Case("push to 50 subscribers", "deliveries/s", Better.HIGHER, _rate("push", BLOCK * 50 * 20, BLOCK * 50 * 5)),
-    Case("start until the port is open", "ms", Better.LOWER, _start_up(_accepts)),
-    Case("start until a client has INFO", "ms", Better.LOWER, _start_up(_says_info)),
-    Case("... `import asyncio, uvloop` alone, to compare", "ms", Better.LOWER, _bare_python_start),
-    Case("... and 1,000,000 messages on disk are served", "ms", Better.LOWER, _recovery),
-    Case("memory after the start", "MiB", Better.LOWER, _idle_memory),
-    Case("memory per stored message of 128 B", "B", Better.LOWER, _memory),
-    Case("... of a stream on disk", "B", Better.LOWER, _memory_on_disk),
+    Case("start until the port is open", "ms", _start_up(_accepts)),
+    Case("start until a client has INFO", "ms", _start_up(_says_info)),
+    Case("... `import asyncio, uvloop` alone, to compare", "ms", _bare_python_start),
+    Case("... and 1,000,000 messages on disk are served", "ms", _recovery),
+    Case("memory after the start", "MiB", _idle_memory),
+    Case("memory per stored message of 128 B", "B", _memory),
+    Case("... of a stream on disk", "B", _memory_on_disk),
 )

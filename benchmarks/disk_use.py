@@ -13,6 +13,7 @@ import random
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +29,8 @@ _BLOCK: Final = 512
 _QUIET_SECONDS: Final = 5
 _TIMEOUT_SECONDS: Final = 120
 MIB: Final = 1 << 20
+_SPAN: Final = 16 * MIB
+"""The text repeats only at a distance that no compressor's window reaches."""
 _WORDS: Final = ("created", "paid", "packed", "shipped", "delivered", "returned")
 
 
@@ -69,7 +72,8 @@ def _allocated(store: Path) -> int:
     return total
 
 
-def _text(size: int) -> bytes:
+@cache
+def draw_json_text(size: int) -> bytes:
     """Return at least ``size`` bytes of JSON documents, which are the same in every run."""
     rng, documents, total = random.Random(1), list[bytes](), 0
     while total < size:
@@ -79,12 +83,12 @@ def _text(size: int) -> bytes:
     return b"".join(documents)
 
 
-async def ask(client: Client, endpoint: str, body: object) -> dict[str, dict[str, int]]:
+async def ask(client: Client, endpoint: str, body: object, prefix: str = "$JS.API") -> dict[str, dict[str, int]]:
     """Repeat a JetStream API request until it succeeds, and return the response."""
     deadline = time.monotonic() + _TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         with suppress(Error):
-            reply = await client.request(f"$JS.API.{endpoint}", json.dumps(body).encode(), timeout=5)
+            reply = await client.request(f"{prefix}.{endpoint}", json.dumps(body).encode(), timeout=5)
             answer: dict[str, dict[str, int]] = json.loads(reply.data)
             if "error" not in answer:
                 return answer
@@ -92,18 +96,24 @@ async def ask(client: Client, endpoint: str, body: object) -> dict[str, dict[str
     raise SystemExit(f"{endpoint} did not succeed within {_TIMEOUT_SECONDS} s")
 
 
+async def publish_messages(
+    client: Client, subject: str, size: int, count: int, fields: dict[str, str] | None = None
+) -> None:
+    """Publish ``count`` pieces of JSON text, and wait for the acknowledgement of the last one in each block."""
+    text, block = draw_json_text(_SPAN + size), max(min(_BLOCK, 4 * MIB // size), 1)
+    for number in range(count):
+        at = number * size % _SPAN
+        if (count - 1 - number) % block:
+            await client.publish(subject, text[at : at + size], headers=fields)
+        else:
+            await client.request(subject, text[at : at + size], timeout=_TIMEOUT_SECONDS, headers=fields)
+
+
 async def fill(cluster: ClusterProcesses, config: object, size: int, count: int, fields: dict[str, str] | None) -> None:
     """Create the stream ``S``, and publish ``count`` messages of ``size`` bytes with the headers ``fields``."""
     client = await nats.connect(cluster.urls)
     await ask(client, "STREAM.CREATE.S", config)
-    span = 16 * MIB  # The text repeats only at a distance that no compressor's window reaches.
-    text = _text(span + size)
-    for number in range(count):
-        at = number * size % span
-        if (count - 1 - number) % _BLOCK:
-            await client.publish(SUBJECT, text[at : at + size], headers=fields)
-        else:
-            await client.request(SUBJECT, text[at : at + size], timeout=_TIMEOUT_SECONDS, headers=fields)
+    await publish_messages(client, SUBJECT, size, count, fields)
     stored = (await ask(client, "STREAM.INFO.S", {}))["state"]["messages"]
     await client.close()
     if stored != count:

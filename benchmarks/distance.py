@@ -13,7 +13,7 @@ from typing import Any, Final
 import nats
 from nats.aio.client import Client
 
-from benchmarks.cases import Better, Case, Setting
+from benchmarks.cases import Case, Setting
 from benchmarks.disk_use import SUBJECT, ask, fill
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import ServerProcess
@@ -83,7 +83,7 @@ def _case(name: str, transfer: Callable[[Client, Client, int], Awaitable[None]])
         with ClusterProcesses(create_server, 3, proxied=True) as cluster:
             return asyncio.run(time_transfer(cluster, _QUICK_COUNT if setting.quick else _COUNT))
 
-    return Case(name, "s", Better.LOWER, measure)
+    return Case(name, "s", measure)
 
 
 CASES: Final = (

@@ -1,4 +1,4 @@
-"""Measures the simulator's speed for ``make bench``."""
+"""Measures the simulator's speed for ``python -m benchmarks``."""
 
 from __future__ import annotations
 

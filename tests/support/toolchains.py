@@ -16,7 +16,7 @@ from typing import Final
 
 import pytest
 
-from benchmarks.nats_bench import NATS_COMMAND
+from benchmarks.wide.nats_command import NATS_COMMAND
 from tests.support.missing_tools import reason, require
 
 PROGRAMS: Final = Path(__file__).parents[1] / "interop" / "programs"
