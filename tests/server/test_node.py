@@ -333,6 +333,7 @@ def test_syncs_requested_during_a_sync_are_batched(tmp_path: Path, monkeypatch: 
     async def scenario(harness: Harness) -> None:
         reader, writer = await harness.connect()
         for subject in (b"sync", b"sync_again", b"sync_again"):
+            disk.append("log", b"x")
             writer.write(b"PUB %b 0\r\n\r\n" % subject)
             await harness.ping(reader, writer)
         assert await asyncio.to_thread(has_begun.wait, 60)
