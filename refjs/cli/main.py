@@ -88,7 +88,7 @@ _USES: Final = {
 _CLIENT_SUITE: Final = ["conform", "client"]
 _UNIX_ONLY_SUBCOMMANDS: Final = (_CLIENT_SUITE, ["sim", "campaign"], ["sim", "explore"], ["sim", "whatif"])
 
-_SERVER: Final = ("bcrypt", "cramjam", "cryptography", "google_crc32c", "h11", "nacl", "wsproto")
+_SERVER: Final = ("bcrypt", "cramjam", "cryptography", "google_crc32c", "h11", "nacl", "wsproto", "zlib_ng")
 _CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "cloudpickle", "matplotlib", "networkx", "numpy", "pandas", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
