@@ -23,8 +23,10 @@ _END_OF_MESSAGE: Final = b"\0\0\xff\xff"
 """The trailing bytes that a sender removes from each compressed message (RFC 7692, section 7.2.1)."""
 _NOT_WORTH_DEFLATING: Final = 64
 _REASON_MAX: Final = 123
-_MESSAGE_MAX: Final = 60 << 10
-"""Peers close the connection if a message is too large. This size has a 16-bit length, even after compression."""
+_SAFE_MESSAGE: Final = 60 << 10
+"""A size that has a 16-bit length, even after compression. nats.go limits longer frames by ``max_payload``."""
+_LARGEST_MESSAGE: Final = 1 << 20
+"""WebSocket libraries have limits of their own, whatever ``max_payload`` is."""
 
 _FAULTS: Final = {
     "Invalid attempt to fragment control frame": "control frame does not have final bit set",
@@ -54,9 +56,10 @@ If a reason is not in this table, the server closes the connection without a Web
 """
 
 
-def split_into_messages(data: bytes) -> list[bytes]:
-    """Return the payloads of the WebSocket messages that carry ``data``."""
-    return [data[start : start + _MESSAGE_MAX] for start in range(0, len(data) or 1, _MESSAGE_MAX)]
+def split_into_messages(data: bytes, max_payload: int = 0) -> list[bytes]:
+    """Return the payloads of WebSocket messages that carry ``data``, and that are small enough for the peer."""
+    size = min(max(max_payload, _SAFE_MESSAGE), _LARGEST_MESSAGE)
+    return [data[start : start + size] for start in range(0, len(data) or 1, size)]
 
 
 class ReceivedFrames(NamedTuple):
@@ -77,6 +80,7 @@ class Frames:
         """Create the codec. ``max_payload`` returns the current limit on the decompressed size of a message."""
         inflate = [_Inflate(max_payload)] if compressed else []
         self._compressed = compressed
+        self._max_payload = max_payload
         self._decoder = FrameDecoder(client=False, extensions=[*inflate])
         self._plain = FrameProtocol(client=False, extensions=[])
         self._deflated = FrameProtocol(client=False, extensions=[_make_deflate_extension()])
@@ -123,7 +127,7 @@ class Frames:
         If compression was negotiated, all but very small messages are compressed.
         """
         protocol = self._deflated if self._compressed and len(data) > _NOT_WORTH_DEFLATING else self._plain
-        return b"".join([protocol.send_data(each) for each in split_into_messages(data)])
+        return b"".join([protocol.send_data(each) for each in split_into_messages(data, self._max_payload())])
 
     def close_frame(self, reason: str) -> bytes:
         """Return the close frame for a close reason, or empty bytes if that reason has no close frame."""
