@@ -333,6 +333,8 @@ def test_reload_closes_callout_users_only_if_logins_change(
         (server.home / "server.conf").write_text(text.replace(before, after))
         server.send_signal(signal.SIGHUP)
         assert server.wait_for_log(said), server.log
+        if said.startswith("Reloaded"):  # nats-server logs each change before it closes any connection.
+            assert server.wait_for_log("Reloaded server configuration"), server.log
         assert (client.exchange(b"") == b"PONG\r\n") is stays
         assert service.exchange(b"") == b"PONG\r\n"
         client.close()
