@@ -30,7 +30,7 @@ MESSAGES_MAX: Final = 25
 _REVISIONS_MAX: Final = 64
 """The longest history that a bucket can have."""
 SHOWN_BYTES_MAX: Final = 1 << 20
-"""The part of a selected message's payload that is shown. It is the default ``max_payload``."""
+"""The most bytes of a selected message's payload that the page shows. This is the default ``max_payload``."""
 _JSON_BYTES_MAX: Final = 16 << 10
 _JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[^\s"]')
 _SECRET_NAME: Final = re.compile(r"auth|token|secret|pass|pwd|key|cred|cookie|session|jwt|sig|seed", re.IGNORECASE)

@@ -128,7 +128,7 @@ def _add_request_flags(parser: argparse.ArgumentParser) -> None:
         "--time-limit",
         type=_parse_duration,
         metavar="DURATION",
-        help="the time for the whole run, apart from --watch (default: 10s for nagios and prometheus, otherwise none)",
+        help="stop after this long, not counting --watch (default: 10s for nagios and prometheus, otherwise no limit)",
     )
 
 
@@ -279,7 +279,7 @@ def _examine_within_limit(args: argparse.Namespace, form: str, labels: dict[str,
     if not (limit := args.time_limit or (_CHECK_TIME_LIMIT if form in _CHECK_FORMATS else 0)):
         return examine(None)
     reserve, end = min(_RESERVE, limit // 4), time.monotonic_ns() + limit + (args.watch or 0)
-    if args.watch and form not in _CHECK_FORMATS:  # Only the main thread receives the Ctrl-C that ends the listening.
+    if args.watch and form not in _CHECK_FORMATS:  # Ctrl-C ends --watch, and only the main thread receives it.
         return examine(end - reserve)
     return _run_until(end - reserve // 2, partial(examine, end - reserve), limit)
 

@@ -45,7 +45,7 @@ class _Doubt:
             if self.heard_at is not None and heard_at - self.heard_at > _JITTER:
                 self.needs_heartbeat = False
             self.heard_at = heard_at
-        # The lag of a source that is stuck beside a busy one stays the same or grows, but so can that of a slow one.
+        # If the stream grows, a rising lag may only mean a slow source. An unchanged lag means that it is stuck.
         is_still = self.needs_advance and (not has_grown or later.lag == self.first.lag)
         stream.origins[self.index] = later._replace(still_for=elapsed if is_still else 0)
         return self.needs_advance or self.needs_heartbeat or bool(later.error)

@@ -71,7 +71,7 @@ class Target(NamedTuple):
     command_start: str = "nats"
     label: str = ""
     labels: tuple[tuple[str, str], ...] = ()
-    """What tells this target from others in metrics. It is known before connecting, and holds no secret."""
+    """The Prometheus labels that identify this target. They are known before connecting, and contain no secret."""
     announced: tuple[Address, ...] = ()
     """The addresses in the URL that a server has announced, as opposed to those that the user has named."""
 
