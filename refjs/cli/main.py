@@ -89,7 +89,7 @@ _CLIENT_SUITE: Final = ["conform", "client"]
 _UNIX_ONLY_SUBCOMMANDS: Final = (_CLIENT_SUITE, ["sim", "campaign"], ["sim", "explore"], ["sim", "whatif"])
 
 _SERVER: Final = ("bcrypt", "cramjam", "cryptography", "google_crc32c", "h11", "nacl", "wsproto", "zlib_ng")
-_CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "rich")
+_CONFORM: Final = ("jinja2", "jsonschema", "msgspec", "psutil", "rich")
 _SIM: Final = (*_CONFORM, "cloudpickle", "matplotlib", "networkx", "numpy", "pandas", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
 EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO} | {
@@ -166,11 +166,12 @@ def _run_subcommand(name: str, words: list[str]) -> int:
     """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
     importlib.import_module("refjs.support.open_files").raise_open_file_limit()
-    is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
-    module = importlib.import_module("refjs.libraries.command" if is_client_suite else command.module)
     if name == SERVE:
-        return int(module.main(words, _run_testing_server))
-    return int(importlib.import_module("refjs.cli.subcommand").run(module, [name, *words]))
+        return int(importlib.import_module(command.module).main(words, _run_testing_server))
+    is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
+    with importlib.import_module("refjs.support.interrupts").forward_interrupts_from_finalizers():
+        module = importlib.import_module("refjs.libraries.command" if is_client_suite else command.module)
+        return int(importlib.import_module("refjs.cli.subcommand").run(module, [name, *words]))
 
 
 def _run_testing_server(options: object, flags: object) -> int:

@@ -15,6 +15,7 @@ from select import select
 from typing import Any, Final, NamedTuple, final
 
 from refjs.search.signals import block_signals_for_new_processes, defer_signals, unblock_signals
+from refjs.support.interrupts import forward_interrupts_from_finalizers
 
 _CONTEXT: Final = get_context("spawn")  # Forking is unsafe while the progress display has threads.
 _NEWS_MAX: Final = 2_000
@@ -87,7 +88,8 @@ class Processes:
 def _run_until_stopped(work: Callable[[Connection], None], parent: Connection) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with suppress(KeyboardInterrupt, ConnectionError):  # With the latter, the parent has stopped listening.
+    # A ConnectionError means that the parent has closed its end of the pipe.
+    with suppress(KeyboardInterrupt, ConnectionError), forward_interrupts_from_finalizers():
         unblock_signals(signal.SIGINT, signal.SIGTERM)
         work(parent)
         signal.signal(signal.SIGTERM, signal.SIG_IGN)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from multiprocessing import resource_tracker
 from threading import current_thread, main_thread
+from types import FrameType
 from typing import Final
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
@@ -15,9 +16,11 @@ _HAS_SIGNAL_MASK: Final = hasattr(signal, "pthread_sigmask")  # Windows has none
 
 
 @contextmanager
-def handle_signals(handler: Callable[[int, object], None]) -> Iterator[None]:
-    """Install ``handler`` for SIGINT and SIGTERM, unless a signal is ignored. Only the main thread runs handlers."""
-    numbers = _SIGNALS if current_thread() is main_thread() else ()
+def handle_signals(
+    handler: Callable[[int, FrameType | None], None], signals: Iterable[int] = _SIGNALS
+) -> Iterator[None]:
+    """Install ``handler`` for each of ``signals`` that is not ignored. Only the main thread runs handlers."""
+    numbers = signals if current_thread() is main_thread() else ()
     before = {number: old for number in numbers if (old := signal.getsignal(number)) not in (signal.SIG_IGN, None)}
     try:
         for number in before:
@@ -38,6 +41,28 @@ def defer_signals() -> Iterator[None]:
     finally:
         if received:
             signal.raise_signal(received[0])
+
+
+@contextmanager
+def reraise_caught_interrupt() -> Iterator[None]:
+    """If a signal raises ``KeyboardInterrupt`` in the block, raise it again at the end, in case it was caught."""
+    handlers: dict[int, Callable[[int, FrameType | None], object]]
+    handlers = {number: handler for number in _SIGNALS if callable(handler := signal.getsignal(number))}
+    interrupts: list[KeyboardInterrupt] = []
+
+    def record_interrupt(number: int, frame: FrameType | None) -> None:
+        try:
+            handlers[number](number, frame)
+        except KeyboardInterrupt as interrupt:
+            interrupts.append(interrupt)
+            raise
+
+    try:
+        with handle_signals(record_interrupt, handlers):
+            yield
+    finally:
+        if interrupts:
+            raise interrupts[0]
 
 
 @contextmanager

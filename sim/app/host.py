@@ -29,6 +29,7 @@ from refjs.diagnosis.phrases import printable
 from refjs.observation.output import clean_line
 from refjs.observation.stalls import Conduct
 from refjs.observation.traffic import Journal, Traffic
+from refjs.search.signals import reraise_caught_interrupt
 from sim.app.databases import Databases
 from sim.app.entry_point import SCRIPT, Main, NotSimulatedError, name_module
 from sim.app.isolation import isolate_application
@@ -134,7 +135,7 @@ class AppHost:
         world.run_until(START_MS * MILLISECOND)
         calm_ms = max((each.at_ms + each.lasting_ms for steps in (plan.faults, crashes) for each in steps), default=0)
         scheduler.on_progress = partial(self._compare_readers_with_servers, calm_ms * MILLISECOND)
-        with self._stack:
+        with reraise_caught_interrupt(), self._stack:
             self._patch_runtime_environment(() if plan.setup is None else plan.setup.arguments)
             scheduler.thread_id = threading.get_ident()
             try:

@@ -17,6 +17,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.search.signals import handle_signals
 from refjs.support.bad_input import BadInputError
 from sim.checkers.verdict import Kind, seconds
 from sim.clients.real_time import Live
@@ -181,15 +182,8 @@ def _create_run_folder(keep: Path | None) -> Path:
 def _convert_signals_to_event() -> Iterator[threading.Event]:
     """Turn the signals that end a command into an event, so that they cannot interrupt the cleanup."""
     interrupted = threading.Event()
-    is_main = threading.current_thread() is threading.main_thread()
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main else ()
-    numbers_caught = [number for number in numbers if signal.getsignal(number) not in (signal.SIG_IGN, None)]
-    before = {number: signal.signal(number, lambda *_: interrupted.set()) for number in numbers_caught}
-    try:
+    with handle_signals(lambda *_: interrupted.set(), (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)):
         yield interrupted
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
     if interrupted.is_set():
         raise KeyboardInterrupt
 

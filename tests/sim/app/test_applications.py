@@ -52,7 +52,9 @@ def calm(name: str, seed: int = 1) -> AppRan:
 
 def command(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, Any]:
     code = main(["sim", "app", *words, "--json"])
-    return code, json.loads(capsys.readouterr().out)
+    output = capsys.readouterr()
+    assert output.out, output.err
+    return code, json.loads(output.out)
 
 
 @pytest.mark.long
