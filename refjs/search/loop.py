@@ -99,10 +99,6 @@ class Loop[Case, Result]:
         self._waiting = [each for each in self._waiting if each[2].task is not task]
         heapify(self._waiting)
 
-    def list_running_keys(self) -> list[Hashable]:
-        """Return the keys of the cases whose results have not been recorded."""
-        return list(self._playing)
-
     def requeue_running_cases(self) -> None:
         """Play the running cases again, because the workers have lost them."""
         for playing in self._playing.values():

@@ -15,7 +15,7 @@ import pytest
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Causes
-from refjs.conform.hunting.scheduler import FAST, SLOWEST, Comparison, Scheduler
+from refjs.conform.hunting.scheduler import FAST, SLOWEST, URGENT, Batch, Comparison, Scheduler, Task
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.reports.coverage import Searched, measure_coverage
 from refjs.conform.traces.builder import Case, TraceBuilder
@@ -134,6 +134,112 @@ def test_control_plays_no_trace_in_which_the_candidate_agrees_with_refjs() -> No
 
     findings, triage = hunt(normalized_refjs_replies, fail, draw_traces(3))
     assert (findings, triage.examined) == ([], 3)
+
+
+def count_calls(server: Server, calls: list[Trace]) -> Server:
+    def reply(trace: Trace) -> Observations:
+        calls.append(trace)
+        return server(trace)
+
+    return reply
+
+
+def test_control_plays_no_shorter_version_in_which_the_difference_is_gone() -> None:
+    """Most versions lack a step that the difference needs."""
+    played, candidate = list[Trace](), miscount(last_seq=1)
+    (finding,), _ = hunt(candidate, count_calls(miscount(), played), [publish_and_inspect()])
+    assert len(finding.trace.steps) == 3
+    assert [each for each in played if candidate(each) == miscount()(each)] == []
+
+
+def drop_setting(server: Server) -> Server:
+    def reply(trace: Trace) -> Observations:
+        lanes: dict[str, Any] = json.loads(json.dumps(server(trace)))
+        for each in (each for heard in lanes.values() for each in heard):
+            each.get("json", {}).get("config", {}).pop("max_msgs", None)
+        return lanes
+
+    return reply
+
+
+def test_trace_that_has_waited_behind_a_common_detail_shows_its_other_difference() -> None:
+    """All traces end before the detail is shrunk, and only the last one has the second bug."""
+
+    def reply(trace: Trace) -> Observations:
+        lanes: dict[str, Any] = drop_setting(normalized_refjs_replies)(trace)
+        for ack in (each.get("json", {}) for heard in lanes.values() for each in heard):
+            ack.update({"seq": 9} if ack.get("seq") == 3 else {})
+        return lanes
+
+    builder = TraceBuilder()
+    builder.create()
+    for _ in range(3):
+        builder.publish("%.a", "x")
+    causes, traces = Causes(), [*[publish_and_inspect()] * 12, builder.trace()]
+    contrast = partial(compare_with_control, strict=True, passed=causes.passed)
+    scheduler = Scheduler(TwoServers(reply, normalized_refjs_replies), contrast)
+    triage = Triage(scheduler, causes, lambda *_: None)
+    scheduler.run(triage.play_confirm_and_shrink(Case("corpus/a", "", (), each)) for each in traces)
+    assert [each.deviation.mismatch.place for each in causes] == ["[0].json.config", "[0].json.seq"]
+
+
+def test_control_plays_no_trace_that_differs_only_in_a_common_detail() -> None:
+    """Such a difference is in a quarter of the traces of some releases."""
+
+    played, causes = list[Trace](), Causes()
+    servers = TwoServers(drop_setting(normalized_refjs_replies), count_calls(normalized_refjs_replies, played))
+    scheduler = Scheduler(servers, partial(compare_with_control, strict=True))
+    triage = Triage(scheduler, causes, lambda *_: None)
+    for _ in range(2):
+        played.clear()
+        scheduler.run(triage.play_confirm_and_shrink(Case("", "", (), publish_and_inspect())) for _ in range(30))
+    assert ([each.explains for each in causes], played) == ([60], [])
+
+
+@pytest.mark.parametrize(("bugs", "is_fix", "has_backlog"), [(4, False, False), (5, False, True), (5, True, False)])
+def test_slow_searches_wait_only_for_many_findings(bugs: int, *, is_fix: bool, has_backlog: bool) -> None:
+    """A change with a few simple bugs may also have one that needs a restart."""
+    fields = ("messages", "bytes", "first_seq", "last_seq", "consumer_count")[:bugs]
+    builders = {name: TraceBuilder() for name in fields}
+    for name, builder in builders.items():
+        builder.create(description=name)
+
+    def make_server(error: int) -> Server:
+        def reply(trace: Trace) -> Observations:
+            lanes: dict[str, Any] = json.loads(json.dumps(normalized_refjs_replies(trace)))
+            for body in (each.get("json", {}) for heard in lanes.values() for each in heard):
+                if name := body.get("config", {}).get("description"):
+                    body["state"][name] += error
+            return lanes
+
+        return reply
+
+    servers = TwoServers(make_server(1), make_server(2)) if not is_fix else TwoServers(make_server(0), make_server(1))
+    scheduler = Scheduler(servers, partial(compare_with_control, strict=True))
+    triage, seen = Triage(scheduler, Causes(), lambda *_: None), list[bool]()
+
+    def play_both(trace: Trace) -> Task[None]:
+        (found,) = yield Batch([trace])
+        triage._match_cause_or_queue_deviation(Case("", "", (), trace), found, 0)
+
+    scheduler.run(
+        (play_both(each.trace()) for each in builders.values()), lambda: bool(seen.append(triage.has_backlog))
+    )
+    assert (any(seen), seen[-1]) == (has_backlog, False)
+
+
+def test_control_plays_a_new_trace_before_the_rounds_of_later_tasks() -> None:
+    """Shrinking never ends on a server with many bugs, so hundreds of new traces could wait for the control."""
+    played, new, versions = list[Trace](), publish_and_inspect(), draw_traces(1) * 60
+
+    def play(batch: Batch) -> Task[None]:
+        yield batch
+
+    scheduler = Scheduler(
+        TwoServers(miscount(last_seq=1), count_calls(miscount(), played)), partial(compare_with_control, strict=True)
+    )
+    scheduler.run(map(play, (Batch([new], needs_control=bool), Batch(versions, URGENT))))
+    assert played.index(new) < 20
 
 
 def test_difference_that_is_late_only_at_first_is_decided_when_the_search_is_idle() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import cache
-from itertools import islice
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +17,7 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target, play_without_comparing
 from refjs.conform.hunting.shrink import shrink_while_failing
 from refjs.conform.hunting.trace_command import describe_deviation
+from refjs.conform.owned import OwnedServer
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, compare_observations, json_body_of, normalize_recording
@@ -76,6 +77,30 @@ def test_the_ending_shows_the_duplicate_window_and_the_delivery_counts_before_an
     assert ["duplicate" in json_body_of(replies[lane][0]) for lane in publishes] == [False, True, False]
     acks = [each["reply"] for heard in replies.values() for each in heard if isinstance(each, dict) and "reply" in each]
     assert [str(each).split(".")[4] for each in acks] == ["1", "2", "3"]
+
+
+def test_a_kill_often_follows_a_purge_directly() -> None:
+    """The next publish would write the state that the purge has left unsaved."""
+    builder = TraceBuilder()
+    builder.create()
+    for number in range(9):
+        builder.ask("STREAM.PURGE.%S") if number == 5 else builder.publish("%.a", "x")
+    rewritten = [rewrite_trace(builder.trace(), _ENVIRONMENTS["kill"][0], seed).trace.steps for seed in range(40)]
+    own = [[step for step in steps if "description" not in str(step)] for steps in rewritten]
+    earlier = [step for steps in own for step, after in pairwise(steps) if isinstance(after, Restart)]
+    assert 12 <= sum(step.subject.endswith("PURGE.%S") for step in earlier) <= 28
+
+
+def test_some_restarts_follow_updates_whose_results_are_then_read() -> None:
+    """A server may store a configuration only when it creates the stream or the consumer."""
+    updated = 0
+    for seed in range(40):
+        played = rewrite_trace(_build_trace(), _ENVIRONMENTS["kill"][0], seed).trace
+        restart = next(at for at, step in enumerate(played.steps) if isinstance(step, Restart))
+        replies = normalized_refjs_replies(played)
+        infos = [replies[step.lane][0] for step in played.steps[restart + 1 : restart + 3]]
+        updated += all("description" in json_body_of(each).get("config", {}) for each in infos)
+    assert 4 < updated < 20
 
 
 def test_shrinking_keeps_the_pause_of_a_timer_that_stays() -> None:
@@ -138,4 +163,21 @@ def test_nats_server_agrees_with_the_ending_in_lockstep(nats_server_binary: Path
     traces = {seed: rewrite_trace(_build_trace(), Environment("file"), seed).trace for seed in range(4)}
     with RealServer(binary=nats_server_binary) as server:
         differences = check(Target(server.url, strict=False), traces)
+    assert not differences, "\n".join(map(describe_deviation, differences.values()))
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.long
+def test_create_that_the_ending_repeats_after_a_restart_is_no_difference(nats_server_binary: Path) -> None:
+    """nats-server returns stale consumer info. Comparing it would make most traces with restarts differ from refjs."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.ask(
+        "CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {"durable_name": "C", "ack_policy": "explicit"}}
+    )
+    builder.restart()
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 9}, "pull")
+    rewritten = rewrite_trace(builder.trace(), Environment("file"), 1).trace
+    with OwnedServer(f"{nats_server_binary} -c {{config}}") as server:
+        differences = check(Target(server.url, strict=False).with_owned_server(server), {1: rewritten})
     assert not differences, "\n".join(map(describe_deviation, differences.values()))

@@ -8,6 +8,7 @@ from itertools import chain, count, islice
 import pytest
 
 from refjs.conform import corpus
+from refjs.conform.connections.link import TargetError
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.cases import STANDALONE, Need, restart_or_timing_requirement
@@ -17,7 +18,7 @@ from refjs.conform.hunting.supply import Supply
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
 from refjs.conform.language.endpoint import api_endpoint_of_subject
-from refjs.conform.traces.api_levels import is_trace_applicable, required_api_level
+from refjs.conform.traces.api_levels import is_trace_applicable, required_api_level, restrict_to_release
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
@@ -129,6 +130,21 @@ def test_random_traces_use_only_the_features_of_the_release() -> None:
     assert not any(required_api_level(case.trace) for case in islice(Supply(Need.TIME, 1, old, corpus=()), 30))
 
 
+def test_older_release_gets_each_trace_of_the_corpus_without_its_newer_features() -> None:
+    """Four fifths of the corpus use something that 2.10 lacks."""
+    old, cases = profile("2.10.25"), list(islice(Supply(Need.NOTHING, 1), 12))
+    restricted = list(islice(Supply(Need.NOTHING, 1, old), 12))
+    assert [case.name for case in restricted] == [case.name for case in cases]
+    assert not all(is_trace_applicable(case.trace, old) for case in cases)
+    assert all(is_trace_applicable(case.trace, old) for case in restricted)
+
+
+def test_restricted_request_keeps_the_fields_that_the_release_has() -> None:
+    """Without its stream, the rest of a trace would test nothing."""
+    restricted = restrict_to_release(Scenario(allow_msg_ttl=True, max_msgs=3).trace(), profile("2.10.25"))
+    assert restricted == Scenario(max_msgs=3).trace()
+
+
 @pytest.mark.parametrize(("limit", "applies"), [(-1, True), (-2, False)])
 def test_negative_limit_cases_are_skipped_before_release_2_12(limit: int, *, applies: bool) -> None:
     """nats-server began to replace such limits by their defaults in 2.12, which was an intended change."""
@@ -158,9 +174,43 @@ def test_abandoned_comparison_is_closed() -> None:
     """The server may only have been busy, in which case it still has the streams of the running traces."""
     first = BetweenReleases(DEFAULT)
     scheduler = Scheduler(first)
-    scheduler.recover(BetweenReleases(DEFAULT), None)
+    scheduler.recover(BetweenReleases(DEFAULT), ())
     assert first.closed
     scheduler.close()
+
+
+def test_trace_that_is_only_blamed_for_a_crash_rules_out_no_similar_trace() -> None:
+    """A short, innocent trace would otherwise stop the search from playing a whole feature."""
+    scheduler, blamed = Scheduler(BetweenReleases(DEFAULT)), Scenario().trace()
+    scheduler.recover(BetweenReleases(DEFAULT), [blamed])
+    triage = Triage(scheduler, Causes(), lambda *_: None)
+    scheduler.run(
+        triage.play_confirm_and_shrink(Case("", "", (), each)) for each in (blamed, Scenario(max_msgs=1).trace())
+    )
+    assert scheduler.played == 1
+
+
+@pytest.mark.parametrize(("failures", "played", "abandoned"), [(1, 1, 0), (2, 0, 1)])
+def test_running_trace_is_given_up_only_at_its_second_unexplained_failure(
+    failures: int, played: int, abandoned: int
+) -> None:
+    """A race in the server would otherwise leave all running traces undecided."""
+
+    class Failing(BetweenReleases):
+        def turn(self) -> Mapping[str, TraceDeviation | None]:
+            super().turn()
+            raise TargetError("The server has crashed.")
+
+    scheduler = Scheduler(Failing(DEFAULT))
+    scheduler.add_task(
+        Triage(scheduler, Causes(), lambda *_: None).play_confirm_and_shrink(Case("", "", (), Scenario().trace()))
+    )
+    for left in reversed(range(failures)):
+        with pytest.raises(TargetError):
+            scheduler.run(())
+        scheduler.recover(Failing(DEFAULT) if left else BetweenReleases(DEFAULT), ())
+    scheduler.run(())
+    assert (scheduler.played, scheduler.abandoned) == (played, abandoned)
 
 
 def _first(need: Need) -> Iterator[Case]:

@@ -15,7 +15,7 @@ from typing import Final
 import pytest
 
 from refjs.conform.check_server import run_vectors
-from refjs.conform.connections.link import TargetError
+from refjs.conform.connections.link import TargetError, parse_url
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned import server as owned
 from refjs.conform.owned.server_group import ServerGroup
@@ -164,6 +164,16 @@ def test_restart_vectors_run_only_with_a_start_command() -> None:
         report = run_vectors(start=words, vectors=["STR-SEQ-004/1", "STR-DUP-001/1"])
         assert complaints(report) == []
         assert report.count(Verdict.PASSED) == 2
+
+
+def test_port_of_a_stopped_server_stays_reserved(command: str) -> None:
+    """Another search of the same hunt could choose the port, and the server could then not restart."""
+    with socket.socket(type=socket.SOCK_DGRAM) as reservation:
+        with OwnedServer(command) as server:
+            server.stop()
+            with pytest.raises(OSError, match="in use"):
+                reservation.bind(parse_url(server.url))
+        reservation.bind(parse_url(server.url))
 
 
 def test_server_gets_another_port_if_its_port_is_taken(command: str) -> None:

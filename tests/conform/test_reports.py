@@ -25,8 +25,9 @@ from refjs.conform.connections.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.hunting.messages import Done, Message, Search, Stopped
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped
+from refjs.conform.hunting.search import Searcher
 from refjs.conform.language import vector
 from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.report import truncate_rule_text

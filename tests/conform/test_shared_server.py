@@ -7,27 +7,23 @@ import subprocess
 import sys
 from contextlib import suppress
 from functools import partial
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from refjs.conform import corpus
-from refjs.conform.check_server import link_factory, run_vectors
-from refjs.conform.connections.link import Arrival, Link, SocketLink, TargetError
+from refjs.conform.check_server import run_vectors
+from refjs.conform.connections.link import SocketLink, TargetError
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
 from refjs.conform.language.matching import PatternError
 from refjs.conform.language.vector import Message, Request
 from refjs.conform.running.interpreter import VectorRun
 from refjs.conform.running.leftovers import send_requests
-from refjs.conform.running.shared_server import SUITE_SUBJECTS
-from refjs.conform.traces.play import play
-from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.stored import read_corpus
-from refjs.conform.traces.trace import encode, has_restarts
-from refjs.core.subject.grammar import matches
-from refjs.core.wire.client import ClientParser, MsgReceived
+from refjs.conform.traces.trace import encode
 from refjs.testing.peer import RefjsServer
 from tests.support.waiting import until
+from tools.trace_corpus.subjects import collect_subjects, list_unknown_subjects, watch_subjects
 
 _USERS_SUBJECTS = [f"{token}.>" for token in (*"abdehopqrstvw", "in", "svc", "push", "none", "plain", "$KV.config")]
 
@@ -41,29 +37,6 @@ def _list_streams(server: RefjsServer) -> dict[str, int]:
     return {each["config"]["name"]: each["state"]["last_seq"] for each in _request(server, "LIST")["streams"]}
 
 
-class _WatchedLink:
-    """A link to a new broker that also collects the subject of every message, without its unique tokens."""
-
-    def __init__(self, subjects: set[str], token: str) -> None:
-        self._link, self._subjects, self._token = link_factory("in-process")(), subjects, token
-        self._parser = ClientParser()
-        self._link.open("watcher")
-        self._link.send("watcher", b'CONNECT {"headers":true}\r\nSUB > 1\r\n')
-
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - the other members of a link
-        return getattr(self._link, name)
-
-    def arrivals(self, until: int) -> list[Arrival]:
-        while arrived := self._link.arrivals(until):
-            watched = b"".join(each.data or b"" for each in arrived if each.conn == "watcher")
-            for event in self._parser.feed(watched):
-                tokens = event.subject.decode(errors="replace").split(".") if isinstance(event, MsgReceived) else ["%"]
-                self._subjects.add(".".join("%" if self._token in each else each for each in tokens))
-            if others := [each for each in arrived if each.conn != "watcher"]:
-                return others
-        return []
-
-
 @pytest.mark.long
 def test_every_message_of_the_tests_is_on_a_subject_of_the_suite() -> None:
     """A stream that passes the check of ``SUITE_SUBJECTS`` can store no message of a vector or a trace."""
@@ -71,20 +44,18 @@ def test_every_message_of_the_tests_is_on_a_subject_of_the_suite() -> None:
     for entry in corpus.load_vectors():
         if entry.vector.required_server_control is None:
             with suppress(PatternError):  # The watcher is a responder, which makes some steps fail.
-                VectorRun(cast("Link", _WatchedLink(subjects, "UNIQUE")), {"u": "UNIQUE"}).run(entry.vector)
-    for number in range(30):
-        trace = random_trace(1, number, ANY_SERVER)
-        play(cast("Link", _WatchedLink(subjects, PREFIX)), [trace], [PREFIX])
-    for case in read_corpus():  # The server publishes below the prefixes of an external source.
-        if '"external":{"' in encode(case.trace) and not has_restarts(case.trace):
-            play(cast("Link", _WatchedLink(subjects, PREFIX)), [case.trace], [PREFIX])
+                VectorRun(watch_subjects(subjects, "UNIQUE"), {"u": "UNIQUE"}).run(entry.vector)
+    subjects |= collect_subjects(random_trace(1, number, ANY_SERVER) for number in range(30))
+    # The server publishes below the prefixes of an external source. A renewal of the corpus checks all its traces.
+    subjects |= collect_subjects(case.trace for case in read_corpus() if '"external":{"' in encode(case.trace))
 
     assert {"%.a", "$KV.%.k", "$JS.EVENT.ADVISORY.API"} <= subjects
-    outside = [each for each in subjects if not any(matches(own.encode(), each.encode()) for own in SUITE_SUBJECTS)]
-    assert not outside, " ".join(sorted(outside))
+    assert list_unknown_subjects(subjects) == []
 
 
-@pytest.mark.parametrize("subject", ["*.a", "*", "_INBOX.>", "$KV.*.k", "$JS.EVENT.ADVISORY.>"])
+@pytest.mark.parametrize(
+    "subject", ["*.a", "*", "_INBOX.>", "$KV.*.k", "$JS.EVENT.ADVISORY.>", "$JS.SNAPSHOT.RESTORE.>", "$JS.ACK.*"]
+)
 def test_server_with_a_capturing_stream_is_refused(subject: str) -> None:
     """A stream that would store messages of the tests stops the run before its first test."""
     with RefjsServer() as server:

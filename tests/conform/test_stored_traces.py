@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from refjs.conform.traces.stored import read_cases, read_corpus, read_named_case
 from refjs.conform.traces.trace import Request
 from refjs.core.types.profile import profile
 from tests.conftest import CORE_IS_COMPILED
-from tools.trace_corpus.__main__ import choose, explore
+from tools.trace_corpus.__main__ import check_subjects, choose, explore, find_differing_on_nats_server
 from tools.trace_corpus.reach import Meter
 from tools.trace_corpus.variation import depends_on_timers, name_trace
 
@@ -103,6 +104,24 @@ def test_renewal_keeps_new_pairs_and_drops_the_traces_on_which_the_peer_differs(
     assert max(len(case.trace.steps) for case in chosen) <= max(len(each.case.trace.steps) for each in candidates)
     write_cases(tmp_path / "corpus", chosen)
     assert list(read_cases(tmp_path / "corpus")) == chosen
+
+
+def test_renewal_drops_a_trace_that_crashes_the_peer_and_continues() -> None:
+    """nats-server has races that crash it, and a renewal takes more than an hour."""
+    steps = (Request(at=0, subject="a"), Request(at=0, lane="info", subject="$JS.API.INFO"), Request(at=0, subject="b"))
+    cases = [name_trace(trace.Trace(steps=[step], end=9)) for step in steps]
+    command = f"{sys.executable} -m tests.hunting.ending_server {{port}}"
+    assert find_differing_on_nats_server(cases, command) == {cases[1].name}
+
+
+@pytest.mark.parametrize(("subject", "code"), [("$JS.API.INFO", 0), ("orders.new", 1)])
+def test_renewal_fails_if_a_shared_server_is_not_checked_for_a_subject(
+    subject: str, code: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A new trace must not publish into a stream that a user has on a shared server."""
+    case = name_trace(trace.Trace(steps=[Request(at=0, subject=subject)], end=9))
+    assert check_subjects([case]) == code
+    assert (subject in capsys.readouterr().err) == bool(code)
 
 
 def test_no_random_trace_with_timers_runs_as_a_vector() -> None:

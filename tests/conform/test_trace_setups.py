@@ -16,8 +16,9 @@ from refjs.conform.hunting import comparisons
 from refjs.conform.hunting.cases import Need, Part
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import RESTARTING, Interrupted, Target
+from refjs.conform.hunting.messages import Caught, Fatal, Message, Search, Untried
 from refjs.conform.hunting.scheduler import FAST
-from refjs.conform.hunting.search import Caught, Fatal, Message, Search, Searcher, Untried
+from refjs.conform.hunting.search import Searcher
 from refjs.conform.hunting.shrink import shrink_deviation_trace
 from refjs.conform.hunting.trace_command import describe_deviation
 from refjs.conform.language.matching import Json

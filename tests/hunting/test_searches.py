@@ -11,7 +11,7 @@ import pytest
 from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import InTime, Target, is_reply_too_late
-from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_fatal_trace, play_ignoring_differences
+from refjs.conform.hunting.fatal import Bisection, Culprit, CulpritShrinker, play_ignoring_differences
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
@@ -71,6 +71,36 @@ def test_reply_delayed_past_a_timer_is_inconclusive() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "soon", "never"),
+    [
+        ("Nats-TTL", ["1", "2s", "1500ms", "+1", "1.5", " 1"], ["0", "-1", "", "x", "never", "1h", "3600"]),
+        ("Nats-Schedule", ["@every 1s", "@at {@400}", "* * * * * *"], ["", "@at x", "@every 1h", "0 0 0 29 2 *"]),
+    ],
+)
+def test_header_that_starts_no_timer_makes_no_reply_too_late(name: str, soon: list[str], never: list[str]) -> None:
+    """A sixth of the traces have such a header, and most traces take more than a second."""
+    recording = Recording(prefix="", lanes={"ask": [Heard(3 * SECOND, MsgReceived(b"_INBOX.1", b"1", b"", 0, b"{}"))]})
+    traces = {each: Trace(steps=[Request(at=0, subject="s", headers={name: each})], end=1) for each in (*soon, *never)}
+    assert [value for value, trace in traces.items() if is_reply_too_late(trace, recording, "ask")] == soon
+
+
+@pytest.mark.parametrize("has_control", [False, True])
+def test_difference_that_is_always_late_is_left_to_the_control(
+    monkeypatch: pytest.MonkeyPatch, *, has_control: bool
+) -> None:
+    """A slower play would be later still, so a gate could never decide it."""
+    monkeypatch.setattr("refjs.conform.hunting.comparisons.is_reply_too_late", lambda *_: True)
+    trace = Trace(steps=[Request(at=0, lane="ask", subject="$JS.API.STREAM.NAMES")], end=9)
+    with OwnedServer(f"{sys.executable} -m tests.hunting.stalling_server {{port}}") as server:
+        comparison = Target(server.url, control=server.url * has_control).comparison(Need.NOTHING)
+        name = comparison.begin(trace, 0)
+        while not (ended := comparison.turn()):
+            pass
+        comparison.close()
+    assert ended[name].inconclusive != has_control
+
+
 def test_trace_delayed_by_a_busy_machine_is_replayed() -> None:
     """A run with late steps is inconclusive. It is repeated, so the only case that shows a bug is not lost."""
     number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))
@@ -105,7 +135,7 @@ def test_timed_traces_start_with_limited_concurrency() -> None:
 
 
 def find_minimal_fatal_trace(server: OwnedServer, suspects: list[Trace]) -> Trace | None:
-    culprit = find_fatal_trace(server, suspects, lambda: False)
+    culprit = Bisection(suspects).find(server, lambda: False)
     return None if culprit is None else culprit.shrink(server, lambda: False)
 
 

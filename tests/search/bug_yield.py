@@ -47,6 +47,8 @@ class Difference(NamedTuple):
     trace: Trace
     symptom: str
     last: str = ""
+    findings: frozenset[str] = frozenset()
+    """The IDs of the findings in which the hunt has reported the difference."""
 
 
 def start_command(binary: Path) -> str:
@@ -103,10 +105,16 @@ def hunt_release(
     with ProcessPoolExecutor(_AT_A_TIME) as pool:
         later = [name for name in binaries if name not in (release, control)]
         shown = [*pool.map(partial(find_repeated, hunt.differences, hunt.passed), later, map(binaries.get, later))]
-    found = [Difference(each.trace, "crash") for each in hunt.results.failures if each.fatal and each.trace]
+
+    def find_ids(trace: Trace) -> frozenset[str]:
+        return frozenset(each.id for each in hunt.deviations if any(one.trace == trace for one in each.failures))
+
+    crashes = [each.trace for each in hunt.results.failures if each.fatal and each.trace]
+    found = [Difference(trace, "crash", findings=find_ids(trace)) for trace in crashes]
     for index, finding in enumerate(hunt.differences):
         lasts = [name for name, indexes in zip(later, shown, strict=True) if index in indexes]
-        found.append(Difference(finding.trace, " ".join(difference_signature(finding)), [release, *lasts][-1]))
+        symptom = " ".join(difference_signature(finding))
+        found.append(Difference(finding.trace, symptom, [release, *lasts][-1], find_ids(finding.trace)))
     return found
 
 
@@ -157,7 +165,10 @@ def main() -> int:
                 file=out,
             )
     print(*(f"missed: {bug.title} ({bug.id})" for bug in missed), sep="\n")
-    print(f"Found {len(bugs) - len(missed)} of {len(bugs)} bugs. {out.name} lists {len(differences)} differences.")
+    shown = [each for each in differences if any(is_evidence(each, bug, args.release) for bug in bugs)]
+    of_bugs, total = (len({name for each in some for name in each.findings}) for some in (shown, differences))
+    print(f"Found {len(bugs) - len(missed)} of {len(bugs)} bugs, in {of_bugs} of {total} findings.")
+    print(f"{out.name} lists {len(differences)} differences.")
     return 0
 
 

@@ -35,6 +35,7 @@ from refjs.testing.peer import built_nats_server
 from tests.released_server import build_nats_server
 from tools.trace_corpus.choice import Candidate, add_pairs, order_by_gain, shorten
 from tools.trace_corpus.reach import Meter, Pairs
+from tools.trace_corpus.subjects import collect_subjects, list_unknown_subjects
 from tools.trace_corpus.variation import TITLE, can_vary, depends_on_timers, draw_trace, is_quick, name_trace
 
 _SIZE: Final = 3_000
@@ -96,17 +97,26 @@ def choose(
     return [*chosen.values()]
 
 
-def find_differing_on_nats_server(cases: Sequence[Case]) -> set[str]:
-    """Play each case once, and return the names of those that differ. A race is as unwelcome as a bug."""
+def find_differing_on_nats_server(cases: Sequence[Case], command: str = _START) -> set[str]:
+    """Play each case once, and return the names of those that differ or crash. A race is as unwelcome as a bug."""
     differing = set[str]()
 
     def play(case: Case) -> Task[None]:
         (deviation,) = yield Batch([case.trace])
         differing.update([case.name] if deviation else [])
 
-    with OwnedServer(_START) as server:
-        run_tasks_by_need(Target(server.url, strict=False, at_first=64), ((case.trace, play(case)) for case in cases))
-    return differing
+    with OwnedServer(command) as server:
+        try:
+            target = Target(server.url, strict=False, at_first=64)
+            run_tasks_by_need(target, ((case.trace, play(case)) for case in cases))
+        except TargetError:
+            if not server.crash_log():
+                raise
+        else:
+            return differing
+    if len(cases) == 1:
+        return {cases[0].name}
+    return {name for half in (cases[::2], cases[1::2]) for name in find_differing_on_nats_server(half, command)}
 
 
 def keep_titles_of_vectors(corpus: Sequence[Case]) -> list[Case]:
@@ -124,6 +134,14 @@ def keep_titles_of_vectors(corpus: Sequence[Case]) -> list[Case]:
     return [case._replace(title=case.title or TITLE if case.name in passed else "") for case in corpus]
 
 
+def check_subjects(corpus: Iterable[Case]) -> int:
+    """Print the subjects of the corpus that ``SUITE_SUBJECTS`` does not cover, and return the exit code."""
+    unknown = list_unknown_subjects(collect_subjects(case.trace for case in corpus))
+    if unknown:
+        print(f"A user's stream could store test messages on {unknown}: add them to SUITE_SUBJECTS.", file=sys.stderr)
+    return 1 if unknown else 0
+
+
 def _describe(pairs: Pairs) -> str:
     return f"{len(pairs):,} branches in {sum(mask.bit_count() for mask in pairs.values()):,} pairs"
 
@@ -132,7 +150,7 @@ def main() -> int:
     """Run the command, and return its exit code."""
     parser = ArgumentParser(prog="python -m tools.trace_corpus", description=__doc__)
     parser.add_argument(
-        "--traces", type=int, default=60_000, help="new traces; 20 take a second (default: %(default)s)"
+        "--traces", type=int, default=60_000, help="new traces; 10 take a second (default: %(default)s)"
     )
     parser.add_argument("--seed", type=int, default=1, help="use another one for each renewal (default: %(default)s)")
     parser.add_argument("--output", type=Path, default=CORPUS, help="the file to write (default: the shipped corpus)")
@@ -146,7 +164,7 @@ def main() -> int:
         corpus = choose(meter, candidates, _SIZE, find_differing_on_nats_server)
     write_cases(args.output, keep_titles_of_vectors(corpus))
     print(f"Wrote {len(corpus):,} traces with {sum(len(case.trace.steps) for case in corpus):,} steps.")
-    return 0
+    return check_subjects(corpus)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from refjs.conform.generator import consumers, values
 from refjs.conform.generator.draft import Draft
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.builder import FULL_INFO, Object
-from refjs.conform.traces.differences import CHANGING, UNSETTLED
+from refjs.conform.traces.differences import AFTER_START, CHANGING, UNSETTLED
 from refjs.conform.traces.trace import AFTER_TIMERS, FETCHES_REST, SETS_TIMER, Ack, Request, Restart, Unsubscribe
 from refjs.core.types.config import AckPolicy, PriorityPolicy, Retention
 from refjs.core.types.units import MILLISECOND
@@ -92,8 +92,29 @@ def repeat_creates(draft: Draft) -> None:
         if draft.config:
             draft.ask(f"STREAM.CREATE.{name}", draft.config, UNSETTLED)
         for consumer in _list_consumers(draft)[:1]:
-            body: Object = {"stream_name": name, "config": draft.configs[draft.account, f"{name}.{consumer}"]}
-            draft.ask(f"CONSUMER.CREATE.{name}.{consumer}", body, CHANGING)
+            _create_consumer_again(draft, consumer, draft.configs[draft.account, f"{name}.{consumer}"])
+
+
+def _create_consumer_again(draft: Draft, name: str, config: Object) -> str:
+    stream, has_restarted = draft.stream_name, any(isinstance(step, Restart) for step in draft.steps)
+    body: Object = {"stream_name": stream, "config": config}
+    return draft.ask(f"CONSUMER.CREATE.{stream}.{name}", body, AFTER_START if has_restarted else CHANGING)
+
+
+def update_descriptions(draft: Draft) -> None:
+    """Change a harmless setting of each stream and its first consumer, so that the server must store it anew."""
+    changed: Object = {"description": f"step {len(draft.steps)}"}
+    for name in visit_streams(draft):
+        if draft.config:
+            config = draft.config | changed
+            if "config" in draft.reply(draft.ask(f"STREAM.UPDATE.{name}", config, UNSETTLED)):
+                draft.configs[draft.account, name] = config
+        for consumer in _list_consumers(draft)[:1]:
+            key = draft.account, f"{name}.{consumer}"
+            config = draft.configs[key] | changed
+            if "config" in draft.reply(_create_consumer_again(draft, consumer, config)):
+                draft.configs[key] = config
+    wait_for_copies(draft)
 
 
 def _repeat_message_ids(draft: Draft) -> None:

@@ -14,10 +14,11 @@ from refjs.conform.generator import servers
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.generate import Generated
 from refjs.conform.generator.streams import CONNECTED_MS
+from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.traces.builder import has_message_or_id_expiry, has_pause
 from refjs.conform.traces.replication import Fault, add_replicas
 from refjs.conform.traces.setup import Setup
-from refjs.conform.traces.trace import FormCluster, Request, Restart, Step, Trace, has_restarts
+from refjs.conform.traces.trace import Ack, FormCluster, Request, Restart, Step, Trace, has_restarts
 from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.units import MILLISECOND
 
@@ -25,6 +26,11 @@ _SHORT_MS: Final = (130, 210, 410)
 _PAUSES: Final = 3
 _TIMED_DURATION_MAX: Final = 3_500
 """No pause is added after this many ms, because a timed trace is played several times slower."""
+_UPDATE_ODDS: Final = 0.25
+"""The probability of updates before a restart. Few traces have any, but they can also repair an unsaved state."""
+_CHANGES: Final = ("PURGE", "DELETE", "UPDATE", "RESET", "PAUSE")
+_AFTER_CHANGE: Final = 6
+"""The weight of a position after such a request or an ack. The next publish often repairs what they left unsaved."""
 
 
 @unique
@@ -65,6 +71,12 @@ class Environment(NamedTuple):
 def rewrite_trace(trace: Trace, environment: Environment, seed: int, profile: Profile = DEFAULT) -> Generated:
     """Return the form of a standalone trace that runs in ``environment``. ``seed`` decides where its events go."""
     return _Rewriting(trace, environment, seed, profile).build_trace()
+
+
+def _changes_stored_state(step: Step) -> bool:
+    if isinstance(step, Request):
+        return "Nats-Rollup" in step.headers or api_endpoint_of_subject(step.subject).endswith(_CHANGES)
+    return isinstance(step, Ack)
 
 
 @final
@@ -139,10 +151,14 @@ class _Rewriting:
         steps, chance = self._trace.steps, self._draft.chance
         own = [index for index, step in enumerate(steps) if index and isinstance(step, Restart)][:count]
         possible = [each for each in list_interruptible_positions(self._trace) if 4 * each >= len(steps)]
-        return sorted([*own, *chance.choices(possible, k=count - len(own))])
+        is_fault = bool(self._environment.restarts or self._environment.cluster)
+        weights = [_AFTER_CHANGE if is_fault and _changes_stored_state(steps[each - 1]) else 1 for each in possible]
+        return sorted([*own, *chance.choices(possible, weights, k=count - len(own))])
 
     def _restart(self, step: Restart) -> None:
         draft = self._draft
+        if draft.happens(_UPDATE_ODDS):
+            ending.update_descriptions(draft)
         servers.restart(draft, kill=step.kill, setup=step.setup)
         configs = [host.replica.stream.config for host in draft.existing_streams().values()]
         draft.wait(CONNECTED_MS if any(each.mirror or each.sources for each in configs) else 0)

@@ -11,7 +11,6 @@ from refjs.conform.hunting.symptoms import difference_signature, features_of_ste
 from refjs.conform.language.endpoint import api_endpoint_of_subject
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import is_creation_time_mismatch
-from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Request, Step, Trace
 
@@ -53,7 +52,7 @@ class Causes:
         self.unexamined = 0
         """The number of differences that were dropped without being shrunk or attributed to a known one."""
         self.passed: set[str] = set()
-        """The response fields that differ so often that they would hide the other differences of many traces."""
+        """The details that differ so often that they would hide the other differences of many traces."""
 
     def __iter__(self) -> Iterator[Cause]:
         return iter(self._all)
@@ -67,16 +66,34 @@ class Causes:
         """Return the known difference that ``deviation`` repeats, or None if it is new."""
         symptom, parts = difference_signature(deviation), features_of_steps(deviation.trace.steps)
         causes = (*self._all, *self._of_others)
-        return next((cause for cause in causes if cause.symptom == symptom and cause.parts <= parts), None)
+        return next(
+            (each for each in causes if each.symptom == symptom and self.explains(each, deviation, parts)), None
+        )
+
+    def explains(self, cause: Cause, deviation: TraceDeviation, parts: frozenset[str]) -> bool:
+        """Return whether ``cause`` explains a difference that has its symptom, and whose trace has ``parts``.
+
+        A detail that is wrong in many traces has one cause, whatever steps have led to it.
+        """
+        return cause.parts <= parts or deviation.mismatch.is_among(self.passed)
 
     def match_and_count_cause(self, deviation: TraceDeviation) -> Cause | None:
         """Return the same as ``find_matching_cause``, and count the repetition."""
         known = self.find_matching_cause(deviation)
         if known is not None:
-            known.explains += 1
-            if known.explains >= _COMMON and (field := skippable_mismatch_field(deviation.mismatch)):
-                self.passed.add(field)
+            self.count_repetition(known, deviation)
         return known
+
+    def count_repetition(self, cause: Cause, deviation: TraceDeviation) -> None:
+        """Count a difference that ``cause`` explains, and look past its details from now on if it is common."""
+        cause.explains += 1
+        if cause.explains >= _COMMON:
+            self.passed |= deviation.mismatch.details
+
+    def explains_all_of(self, deviation: TraceDeviation) -> bool:
+        """Return whether a play differs only in details that are passed, and first in a known way."""
+        is_minor = all(each.is_among(self.passed) for each in (deviation.mismatch, *deviation.later))
+        return is_minor and self.find_matching_cause(deviation) is not None
 
     def is_symptom_limit_reached(self, deviation: TraceDeviation) -> bool:
         """Return whether the limit on differences with the symptom of ``deviation`` has been reached."""

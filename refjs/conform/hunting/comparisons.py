@@ -23,6 +23,7 @@ from refjs.conform.connections.paired_link import PairedLink, generate_name_pref
 from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.on_clusters import OnClusters
 from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison, Scheduler
+from refjs.conform.hunting.stalls import BUSY_TIMEOUT, has_api_response, require_api_responsive
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.traces.compare import ANY_TIME, Observations, normalize_recording
 from refjs.conform.traces.control import compare_with_control
@@ -68,18 +69,20 @@ _ACK_WAIT: Final = 28 * SECOND
 """How long an idle ephemeral consumer, an open batch and a delivery are certain to outlast their default timers."""
 _DUPLICATE_WINDOW: Final = 118 * SECOND
 """The same for a message ID. This is the only default timer that a trace for a cluster starts."""
-_SLOW: Final = 80 * MILLISECOND
+_SLOW: Final = 30 * MILLISECOND
 """If most steps of a play in lockstep take longer than this, the machine is busy. Some steps always wait."""
 _FEWEST: Final = 8
+_STALL_CHECK_SECONDS: Final = 0.5
 _AT_A_TURN: Final = 3
 """The maximum number of traces to start in one iteration of the scheduler.
 
 Starting a trace takes time, because the trace is first played on refjs to get the expected replies.
 """
-_TIMERS: Final = frozenset({"Nats-Schedule", "Nats-TTL"})
-"""The message headers that make the server start a timer of at least one second."""
-_DISTANT: Final = re.compile(r"1h|3600|never|@at 2(100|020)|29 2")
-"""Matches the values of those headers whose timer fires at once or long after the trace."""
+_SOON: Final = {
+    "Nats-TTL": re.compile(r"\s*\+?(?!3600$|1h$)[\d.]*[1-9].*"),
+    "Nats-Schedule": re.compile(r"@every (?!1h$).+|@at (?!2100|2020|x).+|(?!.*29 2)(\S+ ){5}\S+"),
+}
+"""For each header that starts a timer of at least a second, the values whose timer may fire during a trace."""
 _SHARING: Final = 100
 """The maximum number of traces that are played together, so that one server restart serves all of them."""
 _WAITING: Final = _SHARING
@@ -112,7 +115,9 @@ class Target(NamedTuple):
     expect: Callable[[Trace, Profile], Observations] = refjs_replies_or_error
     """A function that returns the replies of refjs to a trace."""
     passed: Collection[str] = ()
-    """The fields of a response whose differences count only if nothing else differs. A hunt adds to them."""
+    """The details of a response whose differences count only if nothing else differs. A hunt adds to them."""
+    stall_timeout: Nanos = BUSY_TIMEOUT
+    """How long the server may take to create a stream, before it counts as hung."""
 
     control: str = ""
     """The URL of a server that is known to be good, on which each trace is played too."""
@@ -226,11 +231,14 @@ class _Concurrent(Comparison):
     def __init__(self, target: Target, at_first: int, fewest: int) -> None:
         self._target = target
         self._stage = Stage(target.open_link(), _wall_minus_monotonic_ns())
-        self._tries: dict[str, tuple[_Try, Evaluate]] = {}
+        self._tries: dict[str, tuple[_Try, Evaluate, Player]] = {}
         self._room = float(at_first)
         self._fewest = fewest
         self._was_ever_slow = False
         self._begun = 0
+        self._with_api: set[str] = set()
+        """The URLs of the servers whose API has responded. One that never does has not stalled."""
+        self._next_check = 0.0
 
     @abstractmethod
     def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
@@ -246,7 +254,7 @@ class _Concurrent(Comparison):
 
     def has_room(self, speed: int = FAST) -> bool:
         """Slower plays mostly wait, so they have room of their own."""
-        alike = sum((tried.speed > FAST) == (speed > FAST) for tried, _ in self._tries.values())
+        alike = sum((tried.speed > FAST) == (speed > FAST) for tried, *_ in self._tries.values())
         return self._begun < _AT_A_TURN and alike < self._room
 
     def _adjust_concurrency(self, recording: Recording) -> None:
@@ -269,7 +277,7 @@ class _Concurrent(Comparison):
         prefix = generate_name_prefix(on_control=tried.on_control)
         performer, evaluate = self._make_player_and_comparator(tried.trace, tried.speed, prefix)
         name = self._stage.open_trace_connection(performer)
-        self._tries[name] = tried._replace(name=tried.name or name), evaluate
+        self._tries[name] = tried._replace(name=tried.name or name), evaluate, performer.player
         return name
 
     def turn(self) -> Mapping[str, TraceDeviation | None]:
@@ -278,17 +286,36 @@ class _Concurrent(Comparison):
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
             # Report a server crash once, instead of as a difference in each running trace.
             self._target.require_responsive()
+        self._check_for_stall()
         deviations: dict[str, TraceDeviation | None] = {}
         for name, recording in ended.items():
-            tried, evaluate = self._tries.pop(name)
+            tried, evaluate, _ = self._tries.pop(name)
             deviation = evaluate(recording)
             if self._is_timing_telling(tried, deviation):
                 self._adjust_concurrency(recording)
             if deviation is not None and deviation.inconclusive and tried.number < _TRIES:
                 self._start_trace(tried._replace(number=tried.number + 1))
             else:
-                deviations[tried.name] = deviation
+                deviations[tried.name] = deviation and self._judge_last_try(deviation)
         return deviations
+
+    def _check_for_stall(self) -> None:
+        """Raise ``StalledError`` if a response is overdue because the whole API has stalled."""
+        if time.monotonic() < self._next_check:
+            return
+        overdue = set[str]()
+        for tried, _, player in self._tries.values():
+            url = self._target.control if tried.on_control else self._target.url
+            if url in self._with_api or has_api_response(tried.trace, player.recording):
+                self._with_api.add(url)
+                overdue |= {url} if player.misses else set()
+        for url in overdue:
+            require_api_responsive(url, self._target.stall_timeout)
+        self._next_check = time.monotonic() + _STALL_CHECK_SECONDS
+
+    def _judge_last_try(self, deviation: TraceDeviation) -> TraceDeviation:
+        """Return the result of a trace that is not tried again."""
+        return deviation
 
     def _is_timing_telling(self, _tried: _Try, _deviation: TraceDeviation | None) -> bool:
         """Return whether the timing of a finished play says anything about the load on the machine."""
@@ -312,7 +339,7 @@ def is_reply_too_late(trace: Trace, recording: Recording, lane: str) -> bool:
 def _min_timer_delay(step: Request) -> Nanos:
     """Return how long it takes at least until a timer fires that ``step`` has started."""
     config = step.json.get("config") if isinstance(step.json, dict) and ".CONSUMER." in step.subject else None
-    if any(not _DISTANT.search(step.headers[name]) for name in _TIMERS & step.headers.keys()):
+    if any(soon.fullmatch(step.headers.get(name, "")) for name, soon in _SOON.items()):
         return SECOND
     if isinstance(config, dict) and not config.get("durable_name") and not config.get("inactive_threshold"):
         return _EPHEMERAL_LIFE
@@ -325,23 +352,20 @@ class InSteps(_Concurrent):
 
     at_first = 48
     at_once = 160
-    _latest: tuple[Trace, Observations] | None = None
 
     def _timing_shows_overload(self, recording: Recording) -> bool:
         gaps = [later - earlier for earlier, later in pairwise(recording.times)]
         return bool(gaps) and median_low(gaps) * MILLISECOND > _SLOW
 
+    def _judge_last_try(self, deviation: TraceDeviation) -> TraceDeviation:
+        """Leave a late reply to the plays on the control, because a long trace can always outlast its own timer."""
+        return deviation._replace(inconclusive=False) if self._target.control else deviation
+
     def _is_timing_telling(self, tried: _Try, deviation: TraceDeviation | None) -> bool:
         return tried.speed == FAST and deviation is None  # The other plays pause, or wait for a reply that never comes.
 
-    def _expect_replies(self, trace: Trace) -> Observations:
-        """Return the replies of refjs. The control's play of a trace directly follows the candidate's."""
-        if self._latest is None or self._latest[0] is not trace:
-            self._latest = trace, self._target.expect(trace, self._target.profile)
-        return self._latest[1]
-
     def _make_player_and_comparator(self, trace: Trace, speed: int, prefix: str) -> tuple[Performer, Evaluate]:
-        ours = self._expect_replies(trace)
+        ours = self._target.expect(trace, self._target.profile)
         return Pace(trace, prefix, ours, _PATIENCE[speed]), partial(self._target.compare_untimed, trace, ours)
 
 

@@ -109,8 +109,17 @@ class DegradedSearch:
         """The number of differences that are neither proven nor ruled out."""
         return sum(map(len, self._suspects.values()))
 
-    def run(self, at_once: int, wants_new: Callable[[], bool], is_over: Callable[[], bool]) -> None:
-        """Play ``at_once`` rounds at a time. Raise ``TargetError`` if the first rounds all fail."""
+    def run(
+        self,
+        at_once: int,
+        wants_new: Callable[[], bool],
+        is_over: Callable[[], bool],
+        is_held: Callable[[int], bool] = lambda _: False,
+    ) -> None:
+        """Play up to ``at_once`` rounds at a time. Raise ``TargetError`` if the first rounds all fail.
+
+        No round starts while ``is_held`` accepts the number of running ones.
+        """
 
         def find_due_state() -> State | None:
             return next((each for each in self._waiting if wants_new() or self._suspects[each.name]), None)
@@ -120,7 +129,9 @@ class DegradedSearch:
                 yield self._play_round(state, self._choose_traces(state, _NEW_TRACES if wants_new() else 0), is_over)
 
         def must_wait() -> bool:
-            return self._running >= at_once or (self._running > 0 and find_due_state() is None)
+            return (
+                is_held(self._running) or self._running >= at_once or (self._running > 0 and find_due_state() is None)
+            )
 
         with ThreadPool(_play_or_return_error, 2 * at_once) as pool:
             Loop(pool, together=2).run(generate_rounds(), must_wait=must_wait)

@@ -17,16 +17,17 @@ from refjs.conform.hunting.cases import Need, restart_or_timing_requirement
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, play_without_comparing, require_server_responsive
 from refjs.conform.hunting.scheduler import Batch, Task
 from refjs.conform.hunting.shrink import shrink_while_failing
+from refjs.conform.hunting.stalls import IDLE_TIMEOUT, STALLED, StalledError, require_api_responsive
 from refjs.conform.hunting.symptoms import features_of_steps
 from refjs.conform.owned import OwnedServer
+from refjs.conform.owned.crash_logs import extract_stack_trace
 from refjs.conform.traces.trace import Restart, Trace, is_server_config_step
 from refjs.search.confirmation import Counts, Side
 
 _PACE: Final = 3
 _SETTLE: Final = 40
 """The ms between the steps of a hurried trace, and after its last step."""
-_HURRIED_TRIES: Final = 3
-"""A race, such as a deadlock of the server's API, can keep the fatal request from being served in one try."""
+_CULPRITS_SHARE: Final = 0.25
 
 
 _Play = Callable[[Target, Sequence[Trace]], object]
@@ -48,9 +49,13 @@ class Culprit(NamedTuple):
 
     def read_crash_log(self, server: OwnedServer) -> str | None:
         """Play the trace, and return the output of its own crash. Another trace may have caused the first one."""
+        log = None
         with suppress(TargetError):
-            self.play(Target(server.target).with_owned_server(server), [self.trace])
-        log = server.crash_log()
+            try:
+                self.play(_make_target(server), [self.trace])
+            except StalledError:
+                log = STALLED
+        log = log or server.crash_log()
         server.reset()
         return log
 
@@ -63,25 +68,68 @@ def count_crashes(culprit: Culprit, candidate: OwnedServer, control: OwnedServer
     )
 
 
-def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Culprit | None:
-    """Return a trace that crashes or hangs ``server``, or None if no such trace is found.
+class Bisection(NamedTuple):
+    """The search for a trace that crashes or hangs a server. The server is running after each method."""
 
-    The traces are first tried without their pauses and restarts, because most crashes need neither. The server is
-    running again when this function returns.
+    suspects: Sequence[Trace]
+    need: Need | None = None
+    """What the search needs in which the server has crashed."""
+    can_stall: bool = False
+    """Whether the server has an API, so that a trace is also fatal if it stalls that API."""
+
+    def find_quickly(self, server: OwnedServer, is_over: Callable[[], bool]) -> Culprit | None:
+        """Try the traces without their pauses and restarts, because most crashes need neither."""
+        hurried = [_drop_restarts_and_pauses(each) for each in self.suspects]
+        return self._find(server, is_over, hurried, partial(play_without_comparing, timeouts=0))
+
+    def find_slowly(self, server: OwnedServer, is_over: Callable[[], bool]) -> Culprit | None:
+        """Try the traces as they are, which can take a minute."""
+        return self._find(server, is_over, self.suspects, partial(play_ignoring_differences, need=self.need))
+
+    def find(self, server: OwnedServer, is_over: Callable[[], bool]) -> Culprit | None:
+        """Try both ways."""
+        return self.find_quickly(server, is_over) or self.find_slowly(server, is_over)
+
+    def _find(
+        self, server: OwnedServer, is_over: Callable[[], bool], traces: Sequence[Trace], play: _Play
+    ) -> Culprit | None:
+        play = partial(_play_and_probe_api, play) if self.can_stall else play
+
+        def crashes(some: Sequence[Trace]) -> bool:
+            return not is_over() and _play_and_detect_crash(server, play, some)
+
+        server.reset()
+        found = bisect_to_fatal_trace(traces, crashes)
+        return found and Culprit(cut_after_fatal_step(found, crashes), play, self.suspects[traces.index(found)])
+
+
+@final
+class KnownCrashes:
+    """The fatal steps of the crashes that have been examined, by their stack traces.
+
+    One bug can be reached in many ways. An examination takes seconds, in which the search stands still.
     """
 
-    def crashes(play: _Play, traces: Sequence[Trace]) -> bool:
-        return not is_over() and _play_and_detect_crash(server, play, traces)
+    def __init__(self) -> None:
+        self._fatal_steps: dict[str, list[frozenset[str]]] = {}
 
-    hurried, play = [_drop_restarts_and_pauses(each) for each in suspects], partial(play_without_comparing, timeouts=0)
-    for _ in range(_HURRIED_TRIES):
-        server.reset()
-        if hurried and crashes(play, hurried) and (found := bisect_to_fatal_trace(hurried, partial(crashes, play))):
-            return Culprit(cut_after_fatal_step(found, partial(crashes, play)), play, suspects[hurried.index(found)])
-    server.reset()
-    found = bisect_to_fatal_trace(suspects, partial(crashes, play_ignoring_differences))
-    short = found and cut_after_fatal_step(found, partial(crashes, play_ignoring_differences))
-    return found and short and Culprit(short, play_ignoring_differences, found)
+    def record(self, log: str | None, culprit: Culprit) -> None:
+        """Remember that the last step of ``culprit`` causes the crash in ``log``."""
+        if stack := extract_stack_trace(log or ""):
+            self._fatal_steps.setdefault(stack, []).append(features_of_steps(culprit.trace.steps[-1:]))
+
+    def __contains__(self, log: str | None) -> bool:
+        return extract_stack_trace(log or "") in self._fatal_steps
+
+    def find_culprits(self, log: str | None, suspects: Sequence[Trace]) -> list[Trace]:
+        """Return the suspects with a step that has caused this crash before, unless such steps are common."""
+        known = self._fatal_steps.get(extract_stack_trace(log or ""), ())
+        culprits = [
+            trace
+            for trace in suspects
+            if any(fatal <= features_of_steps([step]) for fatal in known for step in trace.steps)
+        ]
+        return culprits if len(culprits) <= max(_CULPRITS_SHARE * len(suspects), 1) else []
 
 
 @final
@@ -94,6 +142,11 @@ class CulpritShrinker:
         self._pool = ThreadPoolExecutor(1)
         self._jobs: deque[tuple[Future[Trace | None], Callable[[Trace], None]]] = deque()
         self._known: list[frozenset[str]] = []
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether a culprit has not been reported yet."""
+        return bool(self._jobs)
 
     def start_shrinking(self, culprit: Culprit, command: str, url: str, report: Callable[[Trace], None]) -> None:
         """Shrink ``culprit`` on a server of ``command``. ``report_shrunk_traces`` passes the result to ``report``."""
@@ -126,6 +179,15 @@ class CulpritShrinker:
         self.report_shrunk_traces()
 
 
+def _make_target(server: OwnedServer) -> Target:
+    return Target(server.target, stall_timeout=IDLE_TIMEOUT).with_owned_server(server)
+
+
+def _play_and_probe_api(play: _Play, target: Target, traces: Sequence[Trace]) -> None:
+    play(target, traces)
+    require_api_responsive(target.url, target.stall_timeout)
+
+
 def _drop_restarts_and_pauses(trace: Trace) -> Trace:
     kept = [step for step in trace.steps if is_server_config_step(step) or not isinstance(step, Restart)]
     steps = [replace(step, at=_PACE * position) for position, step in enumerate(kept)]
@@ -153,14 +215,18 @@ def cut_after_fatal_step(trace: Trace, crashes: Callable[[Sequence[Trace]], bool
     return cut(length) if length < len(trace.steps) else trace
 
 
-def play_ignoring_differences(target: Target, traces: Sequence[Trace]) -> None:
-    """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile."""
+def play_ignoring_differences(target: Target, traces: Sequence[Trace], need: Need | None = None) -> None:
+    """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile.
+
+    The traces of a search that needs nothing run in lockstep, as they did there, although their endings have pauses.
+    """
 
     def play_once() -> Task[None]:
         yield Batch(traces)
 
     target = target._replace(factors=UNSTRETCHED, at_first=len(traces))
-    need = max(map(restart_or_timing_requirement, traces), key=list(Need).index)
+    if need is not Need.NOTHING:
+        need = max(map(restart_or_timing_requirement, traces), key=list(Need).index)
     with closing(target.make_scheduler(need)) as scheduler:
         scheduler.run(iter([play_once()]))
 
@@ -168,7 +234,7 @@ def play_ignoring_differences(target: Target, traces: Sequence[Trace]) -> None:
 def _play_and_detect_crash(server: OwnedServer, play: _Play, traces: Sequence[Trace]) -> bool:
     """Play ``traces`` and return whether the server crashed or hung. A failed server starts again empty."""
     try:
-        play(Target(server.target).with_owned_server(server), traces)
+        play(_make_target(server), traces)
         require_server_responsive(server.target)
     except TargetError:
         server.reset()

@@ -1,7 +1,7 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt starts search processes, which play the corpus and then new traces: one without timers, one with timers and three
-with restarts. Up to three more play traces on clusters. Meanwhile, the hunt's own process runs the vectors.
+A hunt starts search processes, which play the corpus and then new traces: up to four without timers, one with timers
+and three with restarts. Up to three more play traces on clusters. Meanwhile, the hunt's own process runs the vectors.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.cases import STANDALONE, Need, Part
 from refjs.conform.hunting.known_differences import find_known_difference
-from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
+from refjs.conform.hunting.messages import Caught, Done, Fatal, Message, News, Progress, Search, Stopped, Untried
+from refjs.conform.hunting.search import search
+from refjs.conform.hunting.symptoms import drop_replies
 from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.vector_control import VectorControl
 from refjs.conform.hunting.verdicts import Operated, run_vectors_for_verdicts, split_into_sample_and_rest
@@ -49,21 +51,22 @@ from refjs.support.wording import format_count
 
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
-_TIMED_SHARE: Final = 0.12
-_RESTART_SHARE: Final = 0.07
-"""The share of the machine's CPU time for the search with timers, and for each search with restarts.
+_TIMED_SHARE: Final = 0.1
+_RESTART_SHARE: Final = 0.08
+_CLUSTER_SHARE: Final = 0.1
+"""The share of the machine's CPU time for the search with timers, and for each search with restarts or on clusters.
 
-A trace with timers or restarts needs several times the CPU time of a plain trace. Its result is also inconclusive if
-the machine is overloaded.
+A share includes the search's servers. The search without timers gets the rest, because its traces are the cheapest.
 """
 _CLUSTER_SECONDS: Final = 120.0
 """The least time in which a hunt of all levels operates clusters. One trace takes about a minute."""
 _DEGRADED_SECONDS: Final = 540.0
 """The least time for the search on degraded clusters, in which a difference takes eight rounds of up to a minute."""
-_CLUSTER_SHARE: Final = 0.07
-"""The share for each of the two searches on clusters, if others run too. Their servers use several times as much."""
 _CLUSTER_PAIRS_MAX: Final = 4
 """If no other search runs, every two cores get such a pair of searches, up to this number."""
+_SHARDS_MAX: Final = 4
+_SHARDED_SECONDS: Final = 120.0
+"""A hunt of this length divides the traces without timers among searches, because each uses only one core."""
 _SEED_DISTANCE: Final = 1_000_003
 _REPRODUCING_SHARE: Final = 0.08
 _REPRODUCING_MAX: Final = 45.0
@@ -99,7 +102,7 @@ class Hunt:
     deviations: list[Deviation] = field(default_factory=list)
     """The findings so far."""
     passed: set[str] = field(default_factory=set)
-    """The response fields whose differences the searches looked past."""
+    """The details whose differences the searches looked past."""
     differences: list[TraceDeviation] = field(default_factory=list)
     """Every confirmed difference in a trace, before known bugs are recognised and the others are grouped."""
     played: int = 0
@@ -118,6 +121,8 @@ class Hunt:
     """The description of each search that has not sent its final message."""
     _first_seen: dict[str, float] = field(default_factory=dict)
     """The number of seconds after which each failure ID first appeared."""
+    _examining: set[Connection] = field(default_factory=set)
+    """The searches without timers that are examining a bug."""
     _location: str = ""
     """The URL that the search processes connect to, or an empty string if each process starts its own server."""
     _selection: Selection = field(default_factory=Selection)
@@ -165,7 +170,8 @@ class Hunt:
         finally:
             self._stop_searches()
             self._record_outcomes(operated.close_and_skip_remaining())
-            self.results.untried += [
+            # Such a search has not said how many of its differences are undecided.
+            self.results.doubts += [
                 f"The search {kind} was stopped before it finished." for kind in self._running.values()
             ]
             self.results.untried += [
@@ -193,12 +199,18 @@ class Hunt:
 
     def _start_searches(self, end: float) -> None:
         """Start all search processes, each on its own server if there is a start command."""
-        self._start_search_process(Need.NOTHING, end)
-        self._start_search_process(Need.TIME, end, share=_TIMED_SHARE)
+        cores, is_long = os.cpu_count() or 1, end - time.monotonic() >= _SHARDED_SECONDS
+        shards = min(max(cores // 2, 2), cores, _SHARDS_MAX) if self.command and is_long else 1
+        for shard in range(shards):
+            task = self._plan_search(Need.NOTHING, end, None)
+            self._start_standalone_search(
+                task._replace(seed=self.seed + shard * _SEED_DISTANCE, shard=shard, shards=shards)
+            )
+        self._start_standalone_search(self._plan_search(Need.TIME, end, _TIMED_SHARE))
         self._start_cluster_searches(end)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
-                self._start_search_process(Need.RESTARTS, end, part, _RESTART_SHARE)
+                self._start_standalone_search(self._plan_search(Need.RESTARTS, end, _RESTART_SHARE)._replace(part=part))
 
     def _run_plain_vectors(self, entries: Sequence[Entry]) -> None:
         """Run the vectors that do not restart the server, and read the searches' results between the batches."""
@@ -227,7 +239,7 @@ class Hunt:
         for left, need in zip((3, 2, 1), STANDALONE, strict=True):
             now = time.monotonic()
             share = now + max((end - now) / left, _LEAST)
-            self._start_search_process(need, share)
+            self._start_standalone_search(self._plan_search(need, share, None))
             self._receive_search_messages(share + GRACE_SECONDS)
 
     def _run_non_restart_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
@@ -292,16 +304,16 @@ class Hunt:
         """Return the number of seconds since the hunt started."""
         return round(time.monotonic() - self._began, 1)
 
-    def _start_search_process(self, need: Need, end: float, part: Part = Part.ALL, share: float = 1) -> None:
-        """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
-        if self._selection.is_empty or (need is not Need.NOTHING and not self._selection.includes_jetstream):
+    def _start_standalone_search(self, task: Search) -> None:
+        """Start a search in a child process, which sends its findings through a pipe."""
+        if self._selection.is_empty or (task.need is not Need.NOTHING and not self._selection.includes_jetstream):
             return
         if self._location == IN_PROCESS:  # Traces get their expected replies from that same server.
             return
-        self._spawn_search(self._plan_search(need, end, share)._replace(part=part))
+        self._spawn_search(task)
 
-    def _plan_search(self, need: Need, end: float, share: float) -> Search:
-        seconds, cores = end - time.monotonic(), share * (os.cpu_count() or 1)
+    def _plan_search(self, need: Need, end: float, share: float | None) -> Search:
+        seconds, cores = end - time.monotonic(), share and share * (os.cpu_count() or 1)
         task = Search(
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict
         )
@@ -320,7 +332,7 @@ class Hunt:
             self.results.untried.append("No trace operated a cluster. That needs more time, or --level clustering.")
         else:
             # Every level of JetStream has a part in a trace for a cluster.
-            task = self._plan_search(Need.CLUSTER, end, 1 if is_alone else _CLUSTER_SHARE)
+            task = self._plan_search(Need.CLUSTER, end, None if is_alone else _CLUSTER_SHARE)
             task = task._replace(selection=self._selection._replace(wanted=frozenset()))
             pairs = min(max((os.cpu_count() or 1) // 2, 1), _CLUSTER_PAIRS_MAX) if is_alone else 1
             for number, part in product(range(pairs), (Part.ALL, Part.FAULTS)):
@@ -331,6 +343,9 @@ class Hunt:
                 self.results.untried.append("No trace ran on a degraded cluster. That needs a budget of ten minutes.")
 
     def _spawn_search(self, task: Search) -> None:
+        task = task._replace(
+            gives_way=task.need is not Need.NOTHING and Need.NOTHING.description in self._running.values()
+        )
         self._running[self._processes.start(partial(search, task))] = task.need.description
         self.results.searches.append(Searched(task.need.description, task.need.traces_for_a_pass))
 
@@ -342,12 +357,28 @@ class Hunt:
         for sender, message in messages:
             if not isinstance(message, Exited):
                 self._handle_search_message(sender, message)
-                if (news := _extract_news(message)) is not None:
+                if (news := self._extract_news(sender, message)) is not None:
                     self._processes.offer_to_others(news, sender)
             elif sender in self._running and not self._is_stopping:
                 kind = self._running.pop(sender)
                 error = f"its process exited with code {message.code}"
                 self.results.errors.append(InternalError(f"searching {kind}", error, kind))
+
+    def _extract_news(self, sender: Connection, message: Message) -> News | None:
+        """Return what the other searches must know of a message, such as a bug that they need not examine again."""
+        match message:
+            case Caught(minimal=True):
+                return drop_replies(message.deviation)
+            case Fatal():
+                return message.trace
+            case Trace():
+                return message
+            case Progress() | Done(need=Need.NOTHING):
+                progress = message if isinstance(message, Progress) else Progress()
+                (self._examining.add if progress.is_examining else self._examining.discard)(sender)
+                return progress._replace(is_examining=bool(self._examining))
+            case _:
+                return None
 
     def _handle_search_message(self, connection: Connection, message: Message) -> None:
         match message:
@@ -371,6 +402,8 @@ class Hunt:
             case Fatal(need, reason, trace, log, suspects, counts):
                 crash = failures.failure_from_crash(trace, reason, log, needs=need.value, suspects=suspects)
                 self._record_failures([replace(crash, counts=counts)])
+            case Progress() | Trace():  # These are only for the other searches.
+                pass
             case Done():
                 del self._running[connection]
                 self._record_search_totals(message, self._caught.pop(connection, []))
@@ -415,10 +448,3 @@ class Hunt:
         if done.unexamined:
             traces = f"{format_count(done.unexamined, 'more trace')} {kind}"
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")
-
-
-def _extract_news(message: Message) -> TraceDeviation | Trace | None:
-    """Return the shrunk difference or the crash in a message, which the other searches need not examine again."""
-    if isinstance(message, Caught) and message.minimal:
-        return message.deviation._replace(ours={}, theirs={}, later=())
-    return message.trace if isinstance(message, Fatal) else None

@@ -280,12 +280,9 @@ class OnClusters(Comparison):
         return speed != FAST or sum(each.speed == FAST for each in self._queue) < SHARING
 
     def begin(self, trace: Trace, speed: int, *, on_control: bool = False) -> str:
-        known = [each.expected for each in self._queue[-1:] if each.trace is trace]
-        expected = known[0] if known else self._expect(trace)
-        self._queue.append(
-            _Play(generate_name_prefix(on_control=on_control), trace, speed, expected, list_faults(trace))
-        )
-        return self._queue[-1].prefix
+        prefix = generate_name_prefix(on_control=on_control)
+        self._queue.append(_Play(prefix, trace, speed, self._expect(trace), list_faults(trace)))
+        return prefix
 
     def turn(self) -> Mapping[str, TraceDeviation | None]:
         # The plays that confirm or shrink a difference go first.

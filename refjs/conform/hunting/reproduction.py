@@ -30,6 +30,7 @@ from refjs.conform.hunting.degraded import describe_outcome_failure, play_on_pro
 from refjs.conform.hunting.fatal import play_ignoring_differences
 from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
+from refjs.conform.hunting.stalls import STALLED, StalledError, has_api, require_api_responsive
 from refjs.conform.language import vector
 from refjs.conform.language.matching import Json
 from refjs.conform.owned import OwnedServer, setups
@@ -40,7 +41,6 @@ from refjs.conform.running.interpreter import VectorRun
 from refjs.conform.running.run import Outcome, Verdict, issue_token, probe_version_and_features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.differences import skippable_mismatch_field
 from refjs.conform.traces.run import TraceDeviation
 from refjs.core.types.profile import profile
 from refjs.search.confirmation import Counts, Side
@@ -246,16 +246,27 @@ def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None
         error, deviation = "", None
         try:
             if test["symptom"][1] == "crash":
-                play_ignoring_differences(target, traces)
+                _play_fatal_traces(target, traces, need)
             else:
                 deviation = _replay_skipping_earlier_diffs(target, played, need, test)
+        except StalledError as stalled:
+            return Attempt(Result.SHOWN, str(stalled), STALLED)
         except TargetError as failed:
             error = str(failed)
         if not is_accepting_connections(address):
             log = None if server is None else server.crash_log()
             return Attempt(Result.SHOWN, f"The server crashed or hung. {error}".strip(), log)
-    if error:
-        return Attempt(Result.UNDECIDED, error)
+    return Attempt(Result.UNDECIDED, error) if error else _judge_deviation(test, deviation)
+
+
+def _play_fatal_traces(target: Target, traces: Sequence[trace.Trace], need: Need) -> None:
+    can_stall = has_api(target.url)
+    play_ignoring_differences(target, traces, None if any(map(trace.has_restarts, traces)) else need)
+    if can_stall:
+        require_api_responsive(target.url)
+
+
+def _judge_deviation(test: Mapping[str, Any], deviation: TraceDeviation | None) -> Attempt:
     if deviation is None:
         return _CORRECT
     if deviation.inconclusive:
@@ -273,17 +284,16 @@ def _list_failures(deviation: TraceDeviation) -> list[Deviation]:
 def _replay_skipping_earlier_diffs(
     target: Target, played: trace.Trace, need: Need, test: Mapping[str, Any]
 ) -> TraceDeviation | None:
-    """Play a trace, and play it again without each field that differs before the reproduction's own difference."""
+    """Play a trace, and play it again without each detail that differs before the reproduction's own difference."""
     while (deviation := next(_confirm_at_two_speeds(target, played, need), None)) is not None:
-        field = skippable_mismatch_field(deviation.mismatch)
+        details = deviation.mismatch.details
         found = _list_failures(deviation)
         if (
-            not field
-            or field in target.passed
+            details.issubset(target.passed)
             or _classify_reproduction_result(test, found, is_complete=False).result is Result.SHOWN
         ):
             break
-        target = target._replace(passed=(*target.passed, field))
+        target = target._replace(passed=(*target.passed, *details))
     return deviation
 
 

@@ -4,8 +4,8 @@ A task is a generator that yields a ``Batch`` of traces, receives the difference
 decides which traces to play next. The ``Scheduler`` plays the traces of all tasks concurrently, because a trace spends
 most of its time waiting.
 
-With a control, a task receives the difference between the two servers. The control plays a new trace only after the
-candidate has differed from refjs.
+With a control, a task receives the difference between the two servers. The control usually plays a trace only after
+the candidate has differed from refjs.
 """
 
 from __future__ import annotations
@@ -41,6 +41,8 @@ class Batch(NamedTuple):
     speed: int = FAST
     is_separate: bool = False
     """Whether the task receives the candidate's and then the control's difference from refjs, for each trace."""
+    needs_control: Callable[[TraceDeviation], bool] | None = None
+    """If it is set, the control plays a trace only if this accepts the candidate's difference from refjs."""
 
 
 Contrast = Callable[[TraceDeviation | None, TraceDeviation | None], TraceDeviation | None]
@@ -80,10 +82,12 @@ def confirm_difference(trace: Trace, speeds: Sequence[int]) -> Task[TraceDeviati
     return deviation if symptoms[-1] == symptoms[-2] else deviation._replace(inconclusive=True)
 
 
-def play_until_on_time(trace: Trace, speed: int) -> Task[tuple[TraceDeviation | None, int]]:
+def play_until_on_time(
+    trace: Trace, speed: int, needs_control: Callable[[TraceDeviation], bool] | None = None
+) -> Task[tuple[TraceDeviation | None, int]]:
     """Play ``trace``, and slow it down while a busy machine makes it inconclusive. Also return the last speed."""
     while True:
-        (found,) = yield Batch([trace], speed)
+        (found,) = yield Batch([trace], speed, needs_control=needs_control)
         if found is None or not found.inconclusive or speed == SLOWEST:
             return found, speed
         speed = max(speed + 1, SLOWER)
@@ -113,6 +117,8 @@ class _Play(NamedTuple):
     trace: Trace
     speed: int
     on_control: bool
+    task: int
+    """The number of the task that has requested the play."""
 
 
 class _Outcome(NamedTuple):
@@ -139,14 +145,17 @@ class Scheduler:
         self._comparison = comparison
         self._playing: dict[Hashable, _Play] = {}
         self._skipped: list[Hashable] = []
+        self._blamed: Sequence[Trace] = ()
+        self._suspects: Sequence[Trace] = ()
         self._fatal: list[frozenset[str]] = []
         """The requests, fields and headers used by each trace that has crashed the server.
 
         A later trace is skipped if it uses everything that one of the crashing traces used.
         """
-        arrivals = count(2)  # Confirming and shrinking go before new traces, and their latest round goes first.
+        self._tasks = count()
+        # A task that has begun earlier ends earlier, so that its result can explain the differences of later ones.
         self._loop = Loop[_Play, _Outcome](
-            self, rank=lambda play: (-play.on_control if play.speed == FAST else -next(arrivals),)
+            self, rank=lambda play: (play.speed != FAST or not play.on_control, play.task)
         )
 
     def run(
@@ -164,30 +173,34 @@ class Scheduler:
 
     def _play_on_each_server(self, task: Task[None]) -> Generator[list[_Play], Sequence[_Outcome]]:
         with suppress(StopIteration):
-            batch = next(task)
+            batch, number = next(task), next(self._tasks)
             while True:
                 if self.contrast is None:
-                    outcomes = yield [_Play(trace, batch.speed, on_control=False) for trace in batch.traces]
+                    outcomes = yield [
+                        _Play(trace, batch.speed, on_control=False, task=number) for trace in batch.traces
+                    ]
                     batch = task.send([each.deviation for each in outcomes])
                     continue
-                play = self._play_control_after_difference if batch.speed == FAST else self._play_together
+                play = self._play_together if batch.needs_control is None else self._play_control_after_difference
                 # A play on one server proves nothing if the other one was skipped.
                 pairs = [
                     (None, None) if one.is_skipped or other.is_skipped else (one.deviation, other.deviation)
-                    for one, other in (yield from play(batch))
+                    for one, other in (yield from play(batch, number))
                 ]
                 batch = task.send([*chain(*pairs)] if batch.is_separate else [*starmap(self.contrast, pairs)])
 
-    def _play_together(self, batch: Batch) -> _Plays:
-        """Play on both servers at once. The traces that confirm or shrink a difference would otherwise wait twice."""
-        outcomes = yield [_Play(trace, batch.speed, side) for trace in batch.traces for side in (False, True)]
+    def _play_together(self, batch: Batch, task: int) -> _Plays:
+        """Play on both servers at once. That takes more CPU time, but a round waits only once."""
+        outcomes = yield [_Play(trace, batch.speed, side, task) for trace in batch.traces for side in (False, True)]
         return list(zip(outcomes[::2], outcomes[1::2], strict=True))
 
-    def _play_control_after_difference(self, batch: Batch) -> _Plays:
-        outcomes = yield [_Play(trace, FAST, on_control=False) for trace in batch.traces]
-        differing = [at for at, each in enumerate(outcomes) if each.deviation and not each.deviation.inconclusive]
+    def _play_control_after_difference(self, batch: Batch, task: int) -> _Plays:
+        assert batch.needs_control is not None
+        outcomes = yield [_Play(trace, batch.speed, on_control=False, task=task) for trace in batch.traces]
+        found = ((at, each.deviation) for at, each in enumerate(outcomes))
+        differing = [at for at, each in found if each and not each.inconclusive and batch.needs_control(each)]
         self.awaiting_control += len(differing)
-        played = yield [_Play(batch.traces[at], FAST, on_control=True) for at in differing]
+        played = yield [_Play(batch.traces[at], batch.speed, on_control=True, task=task) for at in differing]
         self.awaiting_control -= len(differing)
         of_control = dict(zip(differing, played, strict=True))
         return [(each, of_control.get(at, _Outcome())) for at, each in enumerate(outcomes)]
@@ -197,8 +210,9 @@ class Scheduler:
         return not self._skipped and self._comparison.has_room(FAST if case is None else case.speed)
 
     def start(self, case: _Play) -> Hashable:
-        """Start a play for the loop, unless its trace resembles one that has crashed the server."""
-        if self._fatal and any(map(features_of_steps(case.trace.steps).issuperset, self._fatal)):
+        """Start a play for the loop, unless its trace is blamed for a crash or resembles one that has caused one."""
+        is_similar = self._fatal and any(map(features_of_steps(case.trace.steps).issuperset, self._fatal))
+        if is_similar or case.trace in self._blamed:
             self._skipped.append(object())
             return self._skipped[-1]
         key = self._comparison.begin(case.trace, case.speed, on_control=case.on_control)
@@ -217,22 +231,20 @@ class Scheduler:
         """Return the traces that have started and not ended."""
         return list({id(play.trace): play.trace for play in self._playing.values()}.values())
 
-    def recover(self, comparison: Comparison, fatal: Trace | None, *, repeats: bool = False) -> None:
+    def recover(self, comparison: Comparison, fatal: Sequence[Trace], *, repeats: bool = False) -> None:
         """Continue with a new ``comparison`` after a server failure.
 
-        If the trace that crashed the server is known, the other running traces are played again. If the crashing trace
-        is unknown, all running traces are dropped, unless ``repeats`` is set.
+        The running traces are played again, apart from those in ``fatal``, which may have crashed the server. If no
+        trace is blamed, those that were also running at the last such failure are dropped, unless ``repeats`` is set.
         """
         self.close()  # Delete the streams of the running traces, which still exist if the server was only busy.
-        self._comparison = comparison
-        if fatal is None and not repeats:
-            self.abandoned += sum(not play.on_control or play.speed == FAST for play in self._playing.values())
-            self._skipped = self._loop.list_running_keys()
-        else:
-            if fatal is not None:
-                self.skip_similar_to_crash(fatal)
-            self._skipped.clear()
-            self._loop.requeue_running_cases()
+        self._comparison, self._blamed = comparison, fatal
+        if not fatal and not repeats:
+            self._blamed = [each for each in self.running() if each in self._suspects]
+            self._suspects = self.running()
+            self.abandoned += len(self._blamed)
+        self._skipped.clear()
+        self._loop.requeue_running_cases()
         self._playing.clear()
 
     def skip_similar_to_crash(self, fatal: Trace) -> None:

@@ -26,6 +26,7 @@ from refjs.conform.hunting.scheduler import (
 from refjs.conform.hunting.symptoms import Signature, difference_signature, has_symptom, is_read_only_or_refused
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import Mismatch
+from refjs.conform.traces.differences import estimate_mismatch_time_ms
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.replication import add_counterparts, add_replicas
 from refjs.conform.traces.run import TraceDeviation
@@ -135,9 +136,14 @@ def _confirm_symptom(trace: Trace, symptom: Signature, *, has_control: bool) -> 
     return found if has_symptom(found, symptom) else None
 
 
-def _play_versions(traces: Sequence[Trace], speed: int, symptom: Signature) -> Task[Sequence[TraceDeviation | None]]:
-    """Play versions of a trace. A difference from a control must repeat, or shrinking would drift towards a race."""
-    deviations = list((yield Batch(traces, speed)))
+def _play_versions(
+    traces: Sequence[Trace], speed: int, symptom: Signature, *, needs_control: bool = True
+) -> Task[Sequence[TraceDeviation | None]]:
+    """Play versions of a trace. A difference from a control must repeat, or shrinking would drift towards a race.
+
+    Without ``needs_control``, the control plays only in the repetition.
+    """
+    deviations = list((yield Batch(traces, speed, needs_control=None if needs_control else _never)))
     shown = [at for at, each in enumerate(deviations) if has_symptom(each, symptom) and each.counts is not None]
     if shown:
         for at, again in zip(shown, (yield Batch([traces[at] for at in shown], speed)), strict=True):
@@ -145,26 +151,42 @@ def _play_versions(traces: Sequence[Trace], speed: int, symptom: Signature) -> T
     return deviations
 
 
+def _never(_: TraceDeviation) -> bool:
+    return False
+
+
 def _shrink_at_speed(deviation: TraceDeviation, speed: int, pace: Pace) -> Task[Trace]:
     """Shrink a trace at ``speed``."""
-    small, symptom = deviation, difference_signature(deviation)
+    small, symptom, needs_control = deviation, difference_signature(deviation), True
+    if deviation.counts is not None and pace is Pace.SIZE_BY_SIZE:  # Often, refjs can stand in for the control.
+        (alone,) = yield Batch([deviation.trace], speed, needs_control=_never)
+        needs_control = not has_symptom(alone, symptom)
 
     def play_without(failing: TraceDeviation, removals: list[list[_Edit]]) -> Task[list[TraceDeviation | None]]:
         size, versions = _measure_trace(failing.trace), [_apply_edits(failing.trace, each) for each in removals]
         smaller = {at: each for at, each in enumerate(versions) if _measure_trace(each) < size}
-        found = dict(zip(smaller, (yield from _play_versions([*smaller.values()], speed, symptom)), strict=True))
+        played = yield from _play_versions([*smaller.values()], speed, symptom, needs_control=needs_control)
+        found = dict(zip(smaller, played, strict=True))
         return [found[at] if has_symptom(found.get(at), symptom) else None for at in range(len(versions))]
 
-    idle = [
-        _Edit(index, _STEP)
-        for index, step in enumerate(deviation.trace.steps)
-        if is_read_only_or_refused(step, deviation) and getattr(step, "lane", "") != deviation.mismatch.lane
-    ]
-    if len(idle) > 1:  # One attempt usually removes a third of a random trace.
-        small = (yield from play_without(deviation, [idle]))[0] or small
+    # These guesses usually remove most of a trace, including the slow steps of its ending.
+    guesses = [each for each in _guess_needless_steps(deviation) if len(each) > 1]
+    if guesses:
+        small = next(filter(None, (yield from play_without(deviation, guesses))), small)
     for list_edits in (_list_step_removals, _list_simplifying_edits):
         small = yield from shrink_failure(small, list_edits, play_without, pace)
     return small.trace
+
+
+def _guess_needless_steps(deviation: TraceDeviation) -> list[list[_Edit]]:
+    """Return the removals of the reads, of the steps after the difference, and of both. The largest comes first."""
+    steps, mismatch = deviation.trace.steps, deviation.mismatch
+    shown = estimate_mismatch_time_ms(deviation.trace, deviation.ours, deviation.theirs, mismatch)
+    others = {at: step for at, step in enumerate(steps) if getattr(step, "lane", "") != mismatch.lane}
+    idle = {at for at, step in others.items() if is_read_only_or_refused(step, deviation)}
+    later = {at for at, step in others.items() if step.at > shown >= 0 and not is_server_config_step(step)}
+    removals = dict.fromkeys(map(frozenset, (idle | later, later, idle)))
+    return [[_Edit(at, _STEP) for at in sorted(each)] for each in removals]
 
 
 def shrink_while_failing(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, count, islice, zip_longest
 from random import Random
 from typing import Final, final
@@ -16,6 +16,7 @@ from refjs.conform.generator.themes import draw_theme
 from refjs.conform.hunting.cases import BATCH, Need, Part, restart_or_timing_requirement
 from refjs.conform.hunting.on_clusters import SHARING
 from refjs.conform.running.selection import Selection
+from refjs.conform.traces.api_levels import restrict_to_release
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import Observations, normalize_recording
 from refjs.conform.traces.run import refjs_replies_or_error
@@ -29,6 +30,8 @@ _SETUP_BATCH: Final = 40
 """The number of traces with the same settings. There are many kinds, and a short hunt should reach several."""
 _REAL_TIME_MAX: Final = 9_000
 """The longest trace, in ms, that is played on its schedule. All traces of a batch wait for the slowest one."""
+_REMEMBERED: Final = 500
+"""The number of traces whose expected replies are kept. Fewer than this start while one is played."""
 _CREATES_STREAM: Final = "$JS.API.STREAM.CREATE."
 
 
@@ -37,7 +40,8 @@ class Supply:
     """An endless sequence of traces that require ``need``. The sequence depends only on the arguments.
 
     A case from the corpus has a name, and a new one has none. Neither has rules, because its difference may be in the
-    steps that the environment has added. ``is_supported`` tells whether the server can have a set-up.
+    steps that the environment has added. ``is_supported`` tells whether the server can have a set-up. A case is left
+    out if its name is in ``avoided`` when its turn comes.
     """
 
     def __init__(  # noqa: PLR0913 (independent options)
@@ -50,12 +54,14 @@ class Supply:
         selection: Selection = Selection(),  # noqa: B008 (it is immutable)
         is_supported: Callable[[Setup], bool] = lambda _: True,
         corpus: Iterable[Case] | None = None,
+        avoided: Container[str] = (),
     ) -> None:
         self._need, self._profile, self._part = need, profile, part
-        self._selection, self._is_supported = selection, is_supported
-        self._corpus = read_corpus(profile) if corpus is None else corpus
+        self._selection, self._is_supported, self._avoided = selection, is_supported, avoided
+        self._corpus = read_corpus() if corpus is None else corpus
         self._chance = Random(f"{seed}/{need.name}/{part.name}")  # noqa: S311 - not a secret
         self._latest: Generated | None = None
+        self._expected: dict[int, tuple[Trace, Observations]] = {}
 
     def __iter__(self) -> Iterator[Case]:
         if self._part is Part.SETUPS:
@@ -68,14 +74,18 @@ class Supply:
         return self._yield_cluster_cases() if self._need is Need.CLUSTER else self._yield_cases_with_restarts()
 
     def expect(self, trace: Trace, profile: Profile) -> Observations:
-        """Return the replies of refjs to ``trace``. Those to the latest trace are already known."""
-        latest = self._latest
-        if latest is not None and latest.trace is trace:
-            return normalize_recording(latest.recording)
-        return refjs_replies_or_error(trace, profile)
+        """Return the replies of refjs to ``trace``. They are kept for its next plays, such as the control's."""
+        latest, entry = self._latest, self._expected.pop(id(trace), None)
+        if entry is None and latest is not None and latest.trace is trace:
+            entry = trace, normalize_recording(latest.recording)
+        entry = self._expected[id(trace)] = entry or (trace, refjs_replies_or_error(trace, profile))
+        if len(self._expected) > _REMEMBERED:
+            del self._expected[next(iter(self._expected))]
+        return entry[1]
 
     def _rewrite(self, case: Case, environment: Environment) -> Case:
-        self._latest = rewrite_trace(case.trace, environment, self._chance.getrandbits(48), self._profile)
+        trace = restrict_to_release(case.trace, self._profile)
+        self._latest = rewrite_trace(trace, environment, self._chance.getrandbits(48), self._profile)
         return Case(case.name, "", (), self._latest.trace)
 
     def _draw_new_case(self, options: dict[str, bool]) -> Case:
@@ -93,7 +103,7 @@ class Supply:
         own = [case for case, need in usable if need is self._need]
         others = [case for case, need in usable if need is Need.NOTHING or self._need is Need.CLUSTER]
         pairs = zip_longest(own, others if self._need is not Need.NOTHING else ())
-        yield from (case for pair in pairs for case in pair if case is not None)
+        yield from (case for pair in pairs for case in pair if case is not None and case.name not in self._avoided)
         yield from self._selection.strip_unselected_features(self._draw_new_plain_case() for _ in count())
 
     def _draw_new_plain_case(self) -> Case:

@@ -26,6 +26,9 @@ _STATE: Final = re.compile(r"\.json\.(state|delivered|ack_floor|num_|config|mirr
 """Matches the parts of a response that show the state of a stream or a consumer."""
 _NUMBER: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})")
+_ACK_NUMBERS: Final = re.compile(
+    r"\$JS\.ACK\..+\.(?P<deliveries>\d+)\.(?P<stream_seq>\d+)\.(?P<consumer_seq>\d+)\.[^.]+\.(?P<pending>\d+)"
+)
 _NAMING: Final = frozenset({"name", "subjects", "stream_name", "durable_name", "storage", "ack_policy"})
 """JSON fields that appear in nearly every request."""
 
@@ -46,10 +49,23 @@ def difference_signature(deviation: TraceDeviation) -> Signature:
     location = _NUMBER.sub("", mismatch.place)
     if isinstance(step, Operate) and step.action == "compare":  # The sentence names the fields, and has no numbers.
         return Signature(request, location, str(mismatch.theirs))
+    if ".json.error." in location:  # Many checks share an HTTP status, and each wrong check is another bug.
+        return Signature(request, location, f"code {_find_error_code(deviation)}")
     # Ignore the exact endpoint, because many different responses include the same configuration object.
     if ".config" in location:
         request, location = request.partition(".")[0], location[location.index(".config") :]
     return Signature(request, location, _describe_diff_without_numbers(mismatch.ours, mismatch.theirs))
+
+
+def drop_replies(deviation: TraceDeviation) -> TraceDeviation:
+    """Return a short copy of a deviation that has the same signature."""
+    error: Json = {"json": {"error": {"err_code": _find_error_code(deviation)}}}
+    return deviation._replace(ours={}, theirs={deviation.mismatch.lane: [error]}, later=())
+
+
+def _find_error_code(deviation: TraceDeviation) -> Json:
+    errors = (json_body_of(each).get("error") for each in deviation.theirs.get(deviation.mismatch.lane, []))
+    return next((each.get("err_code") for each in errors if isinstance(each, dict)), None)
 
 
 def has_symptom(deviation: TraceDeviation | None, symptom: Signature) -> TypeGuard[TraceDeviation]:
@@ -177,6 +193,11 @@ def _describe_diff_without_numbers(ours: Json, theirs: Json) -> str:
     if isinstance(ours, dict) and isinstance(theirs, dict) and expected == actual:
         missing, further = ours.keys() - theirs.keys(), theirs.keys() - ours.keys()
         return f"without {sorted(missing)}, with {sorted(further)}" if missing or further else "in another order"
+    if one := _ACK_NUMBERS.fullmatch(str(ours)):
+        other = _ACK_NUMBERS.fullmatch(str(theirs))
+        numbers = {name: (int(value), int(other[name])) for name, value in one.groupdict().items()} if other else {}
+        if name := next((name for name, (old, new) in numbers.items() if old != new), ""):
+            return f"{name} {_describe_diff_without_numbers(*numbers[name])}"
     if isinstance(ours, int) and isinstance(theirs, int) and not isinstance(ours, bool):
         return "more" if theirs > ours else "less"
     return f"{actual} instead of {expected}"

@@ -12,6 +12,7 @@ from dataclasses import field
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
+from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.causes import Cause, Causes, trace_avoiding_known_bug
 from refjs.conform.hunting.scheduler import (
     FAST,
@@ -39,8 +40,11 @@ from refjs.conform.traces.trace import Trace
 from refjs.core.lazy_dataclass import dataclass
 from refjs.search.shrinking import Pace
 
-_SHRINKING: Final = 8
-"""The maximum number of traces to minimise concurrently. One minimised trace often explains other differences."""
+_SHRINKING: Final = 40
+_SHRINKING_IF_SLOW: Final = 8
+"""The maximum number of traces to shrink at once. A round mostly waits, but only few slow plays have room."""
+_BACKLOG: Final = 5
+"""A search has time for fewer shrinks than this beside its new traces."""
 _TURNS: Final = 2
 """The maximum number of times that a test case is played.
 
@@ -98,7 +102,10 @@ class Triage:
     ``report`` is called with each new difference and the test case that revealed it.
     """
 
-    def __init__(self, scheduler: Scheduler, causes: Causes, report: Callable[[Cause, Case], None]) -> None:
+    def __init__(
+        self, scheduler: Scheduler, causes: Causes, report: Callable[[Cause, Case], None], need: Need = Need.NOTHING
+    ) -> None:
+        self._shrinking_max = _SHRINKING if need is Need.NOTHING else _SHRINKING_IF_SLOW
         self._scheduler = scheduler
         self._has_control = scheduler.contrast is not None
         self._causes = causes
@@ -106,6 +113,8 @@ class Triage:
         self._groups: dict[Signature, _Group] = {}
         self._shrinking: dict[Signature, _Group] = {}
         self._undecided: list[tuple[Case, Trace]] = []
+        self.differing: list[str] = []
+        """The names of the cases that have differed in more than passed details."""
         self.dropped = Counter[Dropped]()
         self.examined = self.random = 0
         """The number of cases whose first play has ended, and the number of random ones among them."""
@@ -114,6 +123,11 @@ class Triage:
     def unconfirmed_count(self) -> int:
         """The number of differences that have appeared once, in groups without a confirmed difference."""
         return sum(len(each.seen) + each.confirming for each in self._groups.values() if each.confirmed is None)
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether many differences are being shrunk, apart from the probable fixes."""
+        return sum(not group.is_fix for group in self._shrinking.values()) >= _BACKLOG
 
     def play_confirm_and_shrink(self, case: Case) -> Task[None]:
         """Play a test case, and confirm and shrink any difference from refjs.
@@ -138,10 +152,14 @@ class Triage:
         self._undecided.append((case, trace))
 
     def _play_and_examine_trace(self, case: Case, trace: Trace, turns: int) -> Task[None]:
-        deviation, _ = yield from play_until_on_time(trace, FAST)
+        deviation, _ = yield from play_until_on_time(trace, FAST, lambda each: not self._causes.explains_all_of(each))
         if deviation is not None and deviation.inconclusive:
             self._postpone_case(case, trace)
         elif deviation is not None:
+            if case.name and not all(
+                each.is_among(self._causes.passed) for each in (deviation.mismatch, *deviation.later)
+            ):
+                self.differing.append(case.name)
             for each in split_into_differences(deviation):
                 self._match_cause_or_queue_deviation(case, each, max(turns - 1, 0) if each is deviation else 0)
 
@@ -161,8 +179,12 @@ class Triage:
             self._confirm_shortest_in_group(group)
 
     def _replay_without_cause(self, difference: _Difference, cause: Cause) -> None:
-        trace = trace_avoiding_known_bug(difference.deviation, cause) if difference.turns else None
-        if trace is not None:
+        deviation, passed = difference.deviation, self._causes.passed
+        if not deviation.mismatch.is_among(passed):
+            trace = trace_avoiding_known_bug(deviation, cause) if difference.turns else None
+        else:  # The play may have ended before the detail was passed. A new one would then show another difference.
+            trace = None if all(each.is_among(passed) for each in deviation.later) else deviation.trace
+        if trace is not None and difference.turns:
             self._scheduler.add_task(self._play_and_examine_trace(difference.case, trace, difference.turns))
 
     def _confirm_shortest_in_group(self, group: _Group) -> None:
@@ -202,7 +224,7 @@ class Triage:
         for group in sorted(
             self._groups.values(), key=lambda each: (each.is_fix, known[each.symptom], -len(each.seen))
         ):
-            is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
+            is_free = len(self._shrinking) < self._shrinking_max and group.symptom not in self._shrinking
             if is_free and group.confirmed is not None:
                 self._shrinking[group.symptom] = group
                 self._scheduler.add_task(self._shrink_difference(group, group.confirmed))
@@ -238,16 +260,20 @@ class Triage:
     def _drop_explained_differences(self, cause: Cause) -> None:
         """Remove the waiting differences that a new cause explains, or all of them if its symptom is exhausted."""
         is_exhausted = self._causes.is_symptom_limit_reached(cause.deviation)
-        for group in [each for each in self._groups.values() if each.symptom == cause.symptom]:
-            confirmed = [] if group.confirmed is None else [group.confirmed]
-            for difference in group.seen + confirmed:
-                if cause.parts <= difference.parts:
-                    cause.explains += 1
-                    self._replay_without_cause(difference, cause)
-                else:
-                    self._causes.unexamined += is_exhausted
-            group.seen = [each for each in group.seen if not (is_exhausted or cause.parts <= each.parts)]
-            if confirmed and (is_exhausted or cause.parts <= confirmed[0].parts):
+
+        def settle(difference: _Difference) -> bool:
+            if self._causes.explains(cause, difference.deviation, difference.parts):
+                self._causes.count_repetition(cause, difference.deviation)
+                self._replay_without_cause(difference, cause)
+                return True
+            self._causes.unexamined += is_exhausted
+            return is_exhausted
+
+        if (group := self._groups.get(cause.symptom)) is not None:
+            # The traces that contain the cause go first, because they can show that it is common.
+            waiting = sorted(group.seen, key=lambda each: not cause.parts <= each.parts)
+            group.seen = [each for each in waiting if not settle(each)]
+            if group.confirmed is not None and settle(group.confirmed):
                 group.confirmed = None
             self._confirm_shortest_in_group(group)
 

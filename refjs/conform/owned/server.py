@@ -11,6 +11,7 @@ import socket
 import tempfile
 import weakref
 from collections.abc import Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
@@ -21,7 +22,7 @@ from refjs.conform.connections.redaction import Secrets, redact_command
 from refjs.conform.language.matching import Json
 from refjs.conform.owned import configuration
 from refjs.support.processes import supervisor
-from refjs.support.processes.ports import find_free_port
+from refjs.support.processes.ports import reserve_port
 from refjs.support.processes.supervisor import poll_for
 
 HOST: Final = LOOPBACK
@@ -43,7 +44,8 @@ _CRASH_LINES: Final = 40
 _CRASH_BYTES: Final = 1 << 20
 _PANIC: Final = re.compile(r"^(panic:|fatal error:|Traceback |Exception in thread |Unhandled exception)| panicked at ")
 """Matches the first line of a crash report of Go, Python, Java, .NET or Rust."""
-HUNG: Final = "The process is still running, but it does not send INFO."
+HUNG: Final = "The process is still running, but"
+"""The beginning of the log of a server that hangs."""
 
 
 @final
@@ -85,6 +87,8 @@ class OwnedServer:
         self.name = name
         self._has_url = self._is_placed = _PORT not in self._url
         """Whether the address is fixed. The address does not change after the first start, so clients can reconnect."""
+        self._reservations = ExitStack()
+        self._release = weakref.finalize(self, self._reservations.close)
         self._address = self._address_with_free_port()
         self._home = Path(tempfile.mkdtemp(prefix="refjs-owned-"))
         self._remove = weakref.finalize(self, shutil.rmtree, self._home, ignore_errors=True)
@@ -142,7 +146,7 @@ class OwnedServer:
             lines = self._secrets.redact(log.read().decode(errors="replace")).splitlines()
         panics = [number for number, line in enumerate(lines) if _PANIC.search(line)]
         first = panics[-1] if panics else max(len(lines) - _CRASH_LINES, 0)
-        heading = f"The process exited with code {process.returncode}." if ended else HUNG
+        heading = f"The process exited with code {process.returncode}." if ended else f"{HUNG} it does not send INFO."
         return "\n".join([heading, *(line[:_LOG_SHOWN] for line in lines[first : first + _CRASH_LINES])])
 
     @property
@@ -259,6 +263,7 @@ class OwnedServer:
         """Stop the server, kill it if it does not exit quickly, and delete its temporary directory."""
         self._signal_wait_and_kill_group(signal.SIGTERM, _CLOSE_SECONDS)
         self._remove()
+        self._release()
 
     @property
     def _store_dir(self) -> Path:
@@ -273,7 +278,9 @@ class OwnedServer:
         return self._home / f"server{self._suffix}"
 
     def _address_with_free_port(self) -> tuple[str, int]:
-        return parse_url(self._url.replace(_PORT, str(find_free_port())))
+        """Return the address. A reservation keeps other refjs processes off a chosen port while the server is down."""
+        port = 0 if self._has_url else self._reservations.enter_context(reserve_port()).getsockname()[1]
+        return parse_url(self._url.replace(_PORT, str(port)))
 
     def _command_has_placeholder(self, placeholder: str) -> bool:
         return any(placeholder in word for word in self._words)

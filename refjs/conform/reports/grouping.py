@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from refjs.conform import levels
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.language.vector import NO_RULE
+from refjs.conform.owned.crash_logs import drop_varying_parts, extract_stack_trace
 from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, failing_step, is_read_only, operation_name_of_step
@@ -55,9 +56,6 @@ _CREATES_CONSUMER: Final = ("CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
 _NEGATIVE: Final = re.compile(r"^-\d+")
 _BASIC_TESTS: Final = 3
 """One or two tests without a trigger may still depend on something rare, such as a subject or a timing."""
-_STACK_LINES: Final = 3
-_VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+|\[\d+\] |\d{4}[/-]\d\d[/-]\d\d[ T][\d:.]+")
-"""Matches the parts of a stack trace that differ between two crashes with one cause."""
 
 
 @final
@@ -163,8 +161,7 @@ def merge_crashes_by_stack_trace(findings: Iterable[Deviation]) -> list[Deviatio
     """Merge the crashes whose logs show the same stack trace. Those logs exist only after the reproductions ran."""
     merged: dict[Hashable, Deviation] = {}
     for finding in sorted(findings, key=lambda each: (each.test is None, not each.reproduced)):
-        has_stack = finding.log.count("\n") >= _STACK_LINES
-        key = _VARYING.sub("", finding.log) if has_stack else id(finding)
+        key = extract_stack_trace(finding.log) or id(finding)
         first = merged.setdefault(key, finding)
         if first is not finding:
             failures = [*first.failures, *(replace(each, evidence=SAME_STACK) for each in finding.failures)]
@@ -280,7 +277,7 @@ def _link_crashes(nodes: Sequence[_Node]) -> None:
 
 def _find_panic_message(log: str) -> str:
     """Return the message of a crash. It follows the exit code, except that Python prints it last."""
-    lines = _VARYING.sub("", log).splitlines()[1:] or [""]
+    lines = drop_varying_parts(log).splitlines()[1:] or [""]
     return lines[-1] if lines[0].startswith("Traceback") else lines[0]
 
 

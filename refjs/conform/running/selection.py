@@ -5,16 +5,15 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
-import msgspec
-
 from refjs.conform.generator.draft import Option
-from refjs.conform.language.matching import Json
 from refjs.conform.language.vector import Pub, Send, Sub, Vector
 from refjs.conform.language.vector import Request as VectorRequest
 from refjs.conform.levels import Level, highest_level, levels_needed_by_trace, needs_global_subjects
 from refjs.conform.traces.builder import Case
+from refjs.conform.traces.stripping import strip_request
 from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.support.frames import encode_utf8_lossless
@@ -94,20 +93,7 @@ def _strip_banned_features(step: Step, banned: frozenset[Level]) -> Step | None:
     """Return ``step`` without the headers and fields that need a banned level, or None if the step itself needs one."""
     if not isinstance(step, Request) or not banned or _needs_no_banned_level(step, banned):
         return step
-    bare = msgspec.structs.replace(step, headers={}, json=None)
-
-    def is_allowed(**changes: Json) -> bool:
-        return _needs_no_banned_level(msgspec.structs.replace(bare, **changes), banned - {Level.PULL_CONSUMERS})
-
-    headers = {name: value for name, value in step.headers.items() if is_allowed(headers={name: value})}
-    body = step.json
-    if isinstance(body, dict):
-        config = body.get("config")
-        if isinstance(config, dict):
-            kept = {name: value for name, value in config.items() if is_allowed(json={name: value})}
-            body = {**body, "config": kept}
-        body = {name: value for name, value in body.items() if is_allowed(json={name: value})}
-    reduced = msgspec.structs.replace(step, headers=headers, json=body)
+    reduced = strip_request(step, partial(_needs_no_banned_level, banned=banned - {Level.PULL_CONSUMERS}))
     return reduced if _needs_no_banned_level(reduced, banned) else None
 
 

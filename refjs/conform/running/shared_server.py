@@ -20,8 +20,9 @@ from refjs.support.frames import encode_utf8_lossless
 
 SUITE_SUBJECTS: Final = (
     *(start + end for start in ("%", "$JS.API.*.*.%", "$JS.API.*.*.*.%", "$JS.EVENT.*.*.*.%") for end in ("", ".>")),
-    *("_INBOX.%.>", "$KV.%.>", "$O.%.>", "$JS.*.%.>", "$JS.EVENT.ADVISORY.API"),
+    *("_INBOX.%.>", "$KV.%.>", "$O.%.>", "$JS.*.%", "$JS.*.%.>", "$JS.SNAPSHOT.*.%.>", "$JS.EVENT.ADVISORY.API"),
     *("$JS.API.INFO", "$JS.API.STREAM.NAMES", "$JS.API.STREAM.LIST", "$JS.API.FOO.BAR", "$JS.API.STREAM.CREATE.A.B"),
+    *("$JS.API.STREAM", "$JS.API.STREAM.INFO", "$JS.API.STREAM.MSG.GET"),  # These requests lack a stream name.
     *("$JS.M.*", "$JS.S.*", "$JSC.R.*"),  # Mirrors and sources use these.
 )
 """The subjects on which the tests cause messages. ``%`` stands for any token that contains a test's unique prefix."""

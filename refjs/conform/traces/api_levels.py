@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from refjs.conform.language.matching import Json
+from refjs.conform.traces.stripping import strip_request
 from refjs.conform.traces.trace import Request, Step, Trace
 from refjs.core.types.profile import Profile
 
@@ -90,6 +91,19 @@ def is_trace_applicable(trace: Trace, profile: Profile) -> bool:
     return profile.api_level >= _NORMALISING or not any(map(_has_negative_limit, trace.steps))
 
 
+def restrict_to_release(trace: Trace, profile: Profile) -> Trace:
+    """Return ``trace`` without the headers, fields and steps that keep it from being applicable."""
+
+    def is_allowed(step: Step) -> bool:
+        return is_trace_applicable(Trace(steps=[step], end=0), profile)
+
+    steps = (
+        each if is_allowed(each) or not isinstance(each, Request) else strip_request(each, is_allowed)
+        for each in trace.steps
+    )
+    return Trace(steps=[*filter(is_allowed, steps)], end=trace.end)
+
+
 def _has_negative_limit(step: Step) -> bool:
     if not isinstance(step, Request) or not step.subject.startswith(_CONFIGURES):
         return False
@@ -116,6 +130,8 @@ def _api_levels_required_by_step(step: Request) -> Iterator[int]:
     yield from (_VALUES.get(pair, 0) for pair in step.headers.items())
     if not step.headers.get("Nats-Schedule", _ONCE).startswith(_ONCE):
         yield _REPEATED
+    if step.lane.endswith("$FI"):
+        yield _LEVELS["allow_batched"]
     yield from (level for subject, level in _SUBJECTS.items() if step.subject.startswith(subject))
     reads = step.subject.startswith("$JS.API.DIRECT.GET.")
     for name, value in _iter_fields_recursively(step.json):

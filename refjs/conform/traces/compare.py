@@ -13,9 +13,9 @@ import re
 from base64 import b64decode
 from calendar import timegm
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from time import strptime
 from typing import Final, NamedTuple
 
@@ -47,7 +47,6 @@ MEMBER: Final = "#"
 ANY_TIME: Final = 1 << 62
 """A tolerance that is large enough to disable the comparison of times."""
 
-_CREATED: Final = "created"
 _ECHOED_TIMES: Final = (".opt_start_time", ".pause_until")
 """The times that come from a request. nats-server repeats their UTC offset, and refjs converts them to UTC."""
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
@@ -56,6 +55,10 @@ _OF_LEADERS: Final = re.compile(r"\$JS\.EVENT\.ADVISORY\.CONSUMER\.(LEADER_ELECT
 """Matches the advisories that a new leader or a new replica may send or repeat."""
 _ENDS_FETCH: Final = re.compile(r"NATS/1\.0 40[48] ")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d+) ?([^\r]*)(.*)", re.DOTALL)
+_DETAIL: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(.+)")
+"""Matches a field of a response, unless it shows which messages are stored or delivered."""
+_HEADER_NAME: Final = re.compile(r"\n([\w-]+):")
+_INDEX: Final = re.compile(r"\[\d+\]")
 _MOMENT: Final = re.compile(r"@(-?\d+)")
 _ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
 """Matches the error text that Go's JSON decoder produces for a value of the wrong type."""
@@ -84,6 +87,24 @@ class Mismatch(NamedTuple):
             keys = f" -{sorted(self.theirs.keys() - self.ours.keys())} +{sorted(self.ours.keys() - self.theirs.keys())}"
         return re.sub(r"\d+", "", f"{self.lane} {self.place}") + keys
 
+    @property
+    def details(self) -> frozenset[str]:
+        """The fields or the statuses that differ. It is empty if the later replies probably depend on them."""
+        ours, theirs = self.ours, self.theirs
+        if self.place.endswith("].headers"):
+            statuses = [_STATUS.match(str(each)) for each in (theirs, ours)]
+            texts = [f"{each[1]} {each[2]} {_HEADER_NAME.findall(each[3])}" for each in statuses if each]
+            return frozenset([" for ".join(texts)] if len(set(texts)) == len(statuses) else [])
+        if not (found := _DETAIL.match(self.place)):
+            return frozenset()
+        path = _INDEX.sub("", found[1])
+        members = ours.keys() ^ theirs.keys() if isinstance(ours, dict) and isinstance(theirs, dict) else ()
+        return frozenset([f"{path}.{each}" for each in members] or [path])
+
+    def is_among(self, passed: Collection[str]) -> bool:
+        """Return whether the difference consists only of the details ``passed``."""
+        return bool(passed and self.details) and self.details.issubset(passed)
+
 
 Observations = Mapping[str, list[Json]]
 """The messages that each request or subscription received, with server-specific names and absolute timestamps replaced
@@ -99,7 +120,7 @@ def normalize_recording(recording: Recording) -> Observations:
         lanes.setdefault(name, []).extend([_normalize_received_message(each, recording) for each in heard])
     for lane, described in lanes.items():
         if recording.is_clustered:
-            described[:] = [each for each in described if not _OF_LEADERS.match(_get_message_subject(each))]
+            described[:] = [each for each in described if not _OF_LEADERS.match(get_message_subject(each))]
             if lane.startswith(FETCHES_REST):
                 described[:] = [each for each in described if not _ENDS_FETCH.match(_get_message_headers(each))]
         if lane.startswith(UNORDERED):
@@ -133,31 +154,26 @@ def arrival_time_ms(message: Json) -> int | None:
 
 
 def compare_observations(
-    ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True
+    ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True, passed: Collection[str] = ()
 ) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
 
     ``tolerance`` is the largest allowed difference between two times, in milliseconds. Unless ``strict`` is set,
-    differences that no official client acts on are ignored.
+    differences that no official client acts on are ignored. So are those whose ``details`` are in ``passed``.
     """
-    mismatch = _find_first_mismatch(ours, theirs, tolerance, strict=strict)
-    if mismatch is not None and is_creation_time_mismatch(mismatch):
+    created = None
+    for mismatch in _list_mismatches(ours, theirs, tolerance, strict=strict):
         # Nothing depends on a creation time, so a wrong one must not hide a more serious difference after it.
-        return (
-            _find_first_mismatch(
-                without_prefixed_fields(ours, _CREATED),
-                without_prefixed_fields(theirs, _CREATED),
-                tolerance,
-                strict=strict,
-            )
-            or mismatch
-        )
-    return mismatch
+        if is_creation_time_mismatch(mismatch):
+            created = created or mismatch
+        elif not mismatch.is_among(passed):
+            return mismatch
+    return created
 
 
 def is_creation_time_mismatch(mismatch: Mismatch) -> bool:
     """Return whether a difference is in a creation time. It is reported only if nothing else differs."""
-    return mismatch.place.endswith(f".{_CREATED}")
+    return mismatch.place.endswith(".created")
 
 
 def without_prefixed_fields(lanes: Observations, prefix: str) -> Observations:
@@ -172,29 +188,27 @@ def _drop_prefixed_fields(value: Json, prefix: str) -> Json:
     return {name: each for name, each in kept.items() if name != "metadata" or each}
 
 
-def _find_first_mismatch(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool) -> Mismatch | None:
+def _list_mismatches(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool) -> Iterator[Mismatch]:
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
         expected, actual = list(ours.get(lane, [])), list(theirs.get(lane, []))
         if lane.startswith(UNORDERED) and len(expected) != len(actual):
             expected, actual = _move_unmatched_last(expected, actual), _move_unmatched_last(actual, expected)
-        found = _compare(expected, actual, "", tolerance, strict=strict)
-        if found is not None:
-            location, our_value, their_value = found
-            return Mismatch(lane, location, our_value, their_value)
-    return None
+        for found in _compare(expected, actual, "", tolerance, strict=strict):
+            yield Mismatch(lane, *found)
 
 
 def _move_unmatched_last(messages: Sequence[Json], others: Sequence[Json]) -> list[Json]:
     """Move the messages that ``others`` lacks to the end, so that none is compared with an unrelated message."""
-    left = Counter(map(_get_message_subject, others))
+    left = Counter(map(get_message_subject, others))
     matched, unmatched = list[Json](), list[Json]()
     for message in messages:
-        left[_get_message_subject(message)] -= 1
-        (matched if left[_get_message_subject(message)] >= 0 else unmatched).append(message)
+        left[get_message_subject(message)] -= 1
+        (matched if left[get_message_subject(message)] >= 0 else unmatched).append(message)
     return matched + unmatched
 
 
-def _get_message_subject(described: Json) -> str:
+def get_message_subject(described: Json) -> str:
+    """Return the subject of a recorded message."""
     return str(described.get("subject")) if isinstance(described, dict) else ""
 
 
@@ -203,17 +217,24 @@ def _get_message_headers(described: Json) -> str:
 
 
 def compare_for_profile(
-    profile: Profile, ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True
+    profile: Profile,
+    ours: Observations,
+    theirs: Observations,
+    tolerance: int,
+    *,
+    strict: bool = True,
+    passed: Collection[str] = (),
 ) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
 
     If ``profile`` belongs to an older nats-server release line, error descriptions are ignored, because older releases
     word them differently.
     """
-    mismatch = compare_observations(ours, theirs, tolerance, strict=strict)
+    compare = partial(compare_observations, tolerance=tolerance, strict=strict, passed=passed)
+    mismatch = compare(ours, theirs)
     if mismatch is None or profile.api_level == DEFAULT.api_level:
         return mismatch
-    return compare_observations(_strip_error_texts(ours), _strip_error_texts(theirs), tolerance, strict=strict)
+    return compare(_strip_error_texts(ours), _strip_error_texts(theirs))
 
 
 def _strip_error_texts(lanes: Observations) -> Observations:
@@ -405,32 +426,32 @@ normalisation is needed.
 # -- comparing
 
 
-def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict: bool) -> tuple[str, Json, Json] | None:
+def _compare(
+    ours: Json, theirs: Json, location: str, tolerance: int, *, strict: bool
+) -> Iterator[tuple[str, Json, Json]]:
     if isinstance(ours, dict) and isinstance(theirs, dict):
         if ours == theirs and repr(ours) == repr(theirs):  # Equality alone ignores the order and the types.
-            return None
+            return
         # Any other JSON payload was published by a client, and must arrive unchanged.
         strict = strict or (location.endswith("].json") and not imitation.is_api_response(ours))
         if list(ours) != list(theirs) and (strict or not _has_same_significant_fields(ours, theirs, location)):
-            return location, ours, theirs
-        pairs = [(f"{location}.{key}", ours[key], theirs[key]) for key in ours if key in theirs]
+            yield location, ours, theirs
+        for key in ours:
+            if key in theirs:
+                yield from _compare(ours[key], theirs[key], f"{location}.{key}", tolerance, strict=strict)
     elif isinstance(ours, list) and isinstance(theirs, list):
-        pairs = [(f"{location}[{index}]", *pair) for index, pair in enumerate(zip(ours, theirs, strict=False))]
+        for index, pair in enumerate(zip(ours, theirs, strict=False)):
+            yield from _compare(*pair, f"{location}[{index}]", tolerance, strict=strict)
+        if len(ours) != len(theirs):
+            at = min(len(ours), len(theirs))
+            yield f"{location}[{at}]", ours[at:], theirs[at:]
     elif isinstance(ours, str) and isinstance(theirs, str):
-        same = _is_text_within_time_tolerance(ours, theirs, tolerance) or (
-            not strict and _differs_only_in_wording(ours, theirs, location)
-        )
-        return None if same else (location, ours, theirs)
-    else:
-        return None if ours == theirs and type(ours) is type(theirs) else (location, ours, theirs)
-    for each, our_value, their_value in pairs:
-        found = _compare(our_value, their_value, each, tolerance, strict=strict)
-        if found is not None:
-            return found
-    if isinstance(ours, list) and isinstance(theirs, list) and len(ours) != len(theirs):
-        at = min(len(ours), len(theirs))
-        return f"{location}[{at}]", ours[at:], theirs[at:]
-    return None
+        if not _is_text_within_time_tolerance(ours, theirs, tolerance) and (
+            strict or not _differs_only_in_wording(ours, theirs, location)
+        ):
+            yield location, ours, theirs
+    elif ours != theirs or type(ours) is not type(theirs):
+        yield location, ours, theirs
 
 
 def _has_same_significant_fields(ours: Mapping[str, Json], theirs: Mapping[str, Json], location: str) -> bool:

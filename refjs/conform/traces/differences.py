@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import Final
 
 from refjs.conform.language.matching import Json
@@ -28,13 +29,19 @@ The info requests that follow compare those values.
 """
 CHANGING: Final = f"{UNSETTLED}_state"
 """The same for a request whose response may show the stored messages before or after a timer or a source has acted."""
+AFTER_START: Final = f"{CHANGING}_after_start"
+"""The prefix for a request that creates an existing consumer after a restart. nats-server may return stale info."""
 _PAGES: Final = ("streams", "consumers")
 _PROGRESS: Final = ("mirror", "sources", "delivered", "ack_floor")
 _STATE: Final = (*_PROGRESS, "state", "num_ack_pending", "num_redelivered", "num_pending", "config", "created", "ts")
 """nats-server may answer the first update of a consumer with an earlier configuration."""
+_UNSETTLED_FIELDS: Final = {
+    AFTER_START: (*_STATE, "num_waiting", "push_bound", "priority_groups", "paused", "pause_remaining"),
+    CHANGING: _STATE,
+    UNSETTLED: _PROGRESS,
+}
+"""The response fields to ignore, by the prefix of the request's lane. The first match wins, so the order matters."""
 _INDEX: Final = re.compile(r"\[(\d+)\]")
-_FIELD: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(\w+)")
-"""Matches a top-level field of a response, unless it shows which messages are stored or delivered."""
 _SIDE_EFFECT_MS: Final = 5
 """Added to the time of an advisory or a republished message, so that the reply to its request is reported first."""
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
@@ -52,48 +59,29 @@ def first_mismatch_per_lane(  # noqa: PLR0913 (independent options)
 ) -> list[Mismatch]:
     """Return the first difference in each lane. The earliest comes first, because it may have caused the others.
 
-    Differences in the response fields ``passed`` are returned only if nothing else differs.
+    Differences in the details ``passed`` are returned only if nothing else differs.
     """
-    if compare_for_profile(profile, ours, theirs, tolerance, strict=strict) is None:
+    compare = partial(compare_for_profile, profile, tolerance=tolerance, strict=strict)
+    if compare(ours, theirs) is None:
         return []
     ours, theirs = _drop_unsettled_values(ours), _drop_unsettled_values(theirs)
-    found = (
-        compare_for_profile(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
-        for lane in dict.fromkeys([*ours, *theirs])
+    lanes = [({lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}) for lane in dict.fromkeys([*ours, *theirs])]
+    differing = [(pair, mismatch) for pair in lanes if (mismatch := compare(*pair))]
+    others = [compare(*pair, passed=passed) if mismatch.is_among(passed) else mismatch for pair, mismatch in differing]
+    return sorted(
+        [*filter(None, others)] or [mismatch for _, mismatch in differing],
+        key=lambda each: (is_creation_time_mismatch(each), estimate_mismatch_time_ms(trace, ours, theirs, each)),
     )
-    ordered = sorted(
-        filter(None, found),
-        key=lambda each: (is_creation_time_mismatch(each), _estimate_mismatch_time_ms(trace, ours, theirs, each)),
-    )
-    if ordered and skippable_mismatch_field(ordered[0]) in passed:
-        ours, theirs = _drop_response_fields(ours, passed), _drop_response_fields(theirs, passed)
-        return first_mismatch_per_lane(trace, profile, ours, theirs, tolerance, strict=strict) or ordered
-    return ordered
-
-
-def skippable_mismatch_field(mismatch: Mismatch) -> str:
-    """Return the response field that differs, or an empty string if the later replies probably depend on it."""
-    found = _FIELD.match(mismatch.place)
-    return found[1] if found else ""
-
-
-def _drop_response_fields(lanes: Observations, names: Collection[str]) -> Observations:
-    def strip(message: Json) -> Json:
-        if not isinstance(message, dict) or not isinstance(body := message.get("json"), dict):
-            return message
-        return {**message, "json": {name: each for name, each in body.items() if name not in names}}
-
-    return {lane: [*map(strip, heard)] for lane, heard in lanes.items()}
 
 
 def _drop_unsettled_values(lanes: Observations) -> Observations:
     """Remove the values that a server may still be changing from the responses in ``UNSETTLED`` lanes."""
-    return {
-        lane: _strip_progress_fields(heard, _STATE if lane.startswith(CHANGING) else _PROGRESS)
-        if lane.startswith(UNSETTLED)
-        else heard
-        for lane, heard in lanes.items()
-    }
+
+    def strip(lane: str, heard: list[Json]) -> list[Json]:
+        dropped = next((fields for prefix, fields in _UNSETTLED_FIELDS.items() if lane.startswith(prefix)), ())
+        return _strip_progress_fields(heard, dropped) if dropped else heard
+
+    return {lane: strip(lane, heard) for lane, heard in lanes.items()}
 
 
 def _strip_progress_fields(heard: list[Json], dropped: Collection[str]) -> list[Json]:
@@ -120,7 +108,7 @@ def find_unmatched_messages(ours: Sequence[Json], theirs: Sequence[Json]) -> lis
     return unmatched
 
 
-def _estimate_mismatch_time_ms(trace: Trace, ours: Observations, theirs: Observations, mismatch: Mismatch) -> int:
+def estimate_mismatch_time_ms(trace: Trace, ours: Observations, theirs: Observations, mismatch: Mismatch) -> int:
     """Return the time in ms at which a difference shows, or ``ANY_TIME`` if that is unknown."""
     if mismatch.lane == "-ERR":
         return -1  # After the loss of the connection, every other reply is missing.

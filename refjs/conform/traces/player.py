@@ -62,6 +62,8 @@ _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$
 _TIMEOUT: Final = 5 * SECOND
 TIMEOUTS: Final = 2
 """The number of timeouts after which a trace shortens its waits, so that a hung server cannot stall it for minutes."""
+_MISSES_MAX: Final = 5
+"""A trace with ``checks`` that is allowed no timeout ends after this many missing responses in a row."""
 _PATIENCE: Final = 200 * MILLISECOND
 """How long a case with restarts waits for a response to a publish, pull request or ack. There may be no response.
 
@@ -181,6 +183,9 @@ class Player:
         """Whether a publish normally gets a response, so that a longer wait for it rarely delays a batch."""
         self._timeout = _TIMEOUT
         self._timeouts_left = timeouts
+        self._is_hurried = checks and not timeouts
+        self.misses = 0
+        """The number of awaited responses that have not arrived in time, since the last one that has."""
         self._awaited = ""
         self.setup = Setup()
         """The trace's current set-up, with its prefix filled in."""
@@ -240,7 +245,8 @@ class Player:
 
     def start_next_step(self, now: Nanos) -> bytes:
         """Advance to the next step and return the bytes to send."""
-        if self._next == len(self._trace.steps):
+        self.misses += bool(self._awaited)
+        if self._next == len(self._trace.steps) or (self._is_hurried and self.misses >= _MISSES_MAX):
             self.finished = True
             self.recording.ended = max(now - self._start, 0) // MILLISECOND
             return b""
@@ -545,7 +551,7 @@ class Player:
         elif message.reply.startswith(_FLOW):
             self._flows[lane] = message.reply
         if lane == self._awaited:
-            self._awaited = ""
+            self._awaited, self.misses = "", 0
             self._set_step_time_to_response_time(self._start + at)
             self._record_consumer_name(lane, message.payload)
         return b""
