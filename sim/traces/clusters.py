@@ -7,6 +7,7 @@ converts the responses in which a refjs cluster follows a nats-server cluster.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection
 from typing import Final
 
@@ -14,24 +15,26 @@ import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.language.matching import Json
-from refjs.conform.traces.compare import Observations, json_body_of
+from refjs.conform.traces.compare import Observations, arrival_time_ms, get_message_subject, json_body_of
 from refjs.conform.traces.replication import map_stream_config
 from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.setup import Account, Setup
-from refjs.conform.traces.trace import Request, Restart, Step, Trace, has_restarts
+from refjs.conform.traces.trace import Request, Restart, Step, Trace, Upload, has_restarts
 from sim.traces.adaptation import has_timers
 
 _STREAM_REQUEST: Final = re.compile(
     r"\$JS\.API\.(?:STREAM\.(?:INFO|PURGE|MSG\.GET|MSG\.DELETE)|CONSUMER\.UNPIN)\.([^.]+)"
 )
 """Matches the requests for which a cluster looks for the stream before it validates the body (STR-INF-006)."""
+_UNPIN: Final = re.compile(r"\$JS\.API\.CONSUMER\.UNPIN\.([^.]+\.[^.]+)")
 _CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.]+)")
 _ABOUT_PEERS: Final = re.compile(r"\$JS\.API\.((STREAM|CONSUMER)\.(LEADER|PEER|CANCEL_MOVE)|SERVER|META)\.")
 _CONSUMER_CREATE: Final = ("$JS.API.CONSUMER.CREATE.", "$JS.API.CONSUMER.DURABLE.CREATE.")
 _NEW_YEAR: Final = b" 0 0 1 JAN"
 """Every simulation starts at midnight on 1 January, so a schedule for that minute can fire during a slow restart."""
 _PLACING: Final = ("num_replicas", "placement", "persist_mode")
-_NOT_FOUND: Final = (404, 10059)
+_CONSUMER_CREATED: Final = "$JS.EVENT.ADVISORY.CONSUMER.CREATED."
+_NOT_FOUND: Final = {"STREAM": (404, 10059), "CONSUMER": (404, 10014)}
 _BAD_REQUEST: Final = 400
 
 
@@ -96,12 +99,14 @@ def as_standalone_responses(
 ) -> Observations:
     """Return a cluster's responses in the form that they have on a standalone server.
 
-    A cluster reports a missing stream before an invalid body (STR-INF-006), and omits ``did_create`` if the stream
-    already exists (STR-CRT-003). Such a response is converted only if the reference server confirms that state. A
-    cluster also returns ``[]`` for a page of names that the offset has emptied (STR-INF-010), and counts the bytes of
-    every replica in an account's usage.
+    A cluster reports a missing stream or consumer before an invalid body (STR-INF-006), and omits ``did_create`` if the
+    stream already exists (STR-CRT-003). Such a response is converted only if the reference server confirms that state.
+    A cluster also returns ``[]`` for a page of names that the offset has emptied (STR-INF-010), counts the bytes of
+    every replica in an account's usage, and publishes an advisory for each restored consumer (EVT-ADV-003).
     """
     found = dict(actual)
+    for at in (step.at for step in trace.steps if isinstance(step, Upload)):
+        found = {lane: _drop_restore_advisories(expected.get(lane, []), heard, at) for lane, heard in found.items()}
     for position, step in enumerate(trace.steps):
         if not isinstance(step, Request) or len(expected.get(step.lane, ())) != 1:
             continue
@@ -115,19 +120,34 @@ def as_standalone_responses(
     return found
 
 
+def _drop_restore_advisories(expected: list[Json], actual: list[Json], restored_at: int) -> list[Json]:
+    """Remove the extra ``CONSUMER.CREATED`` advisory that a cluster publishes for each restored consumer."""
+    surplus = set(Counter(map(get_message_subject, actual)) - Counter(map(get_message_subject, expected)))
+    kept: list[Json] = []
+    for message in actual:
+        subject = get_message_subject(message)
+        if (
+            subject in surplus
+            and subject.startswith(_CONSUMER_CREATED)
+            and (arrival_time_ms(message) or 0) >= restored_at
+        ):
+            surplus.remove(subject)
+        else:
+            kept.append(message)
+    return kept
+
+
 def _to_standalone_response(
     trace: Trace, position: int, wanted: dict[str, Json], body: dict[str, Json], replicas: int
 ) -> dict[str, Json]:
     step = trace.steps[position]
     assert isinstance(step, Request)
-    if (named := _STREAM_REQUEST.match(step.subject)) and _status_and_error_code(body) == _NOT_FOUND:
-        return (
-            wanted
-            if _status_and_error_code(wanted)[0] == _BAD_REQUEST and _is_stream_missing(trace, position, named[1])
-            else body
-        )
+    for kind, request in (("STREAM", _STREAM_REQUEST), ("CONSUMER", _UNPIN)):
+        if (named := request.match(step.subject)) and _status_and_error_code(body) == _NOT_FOUND[kind]:
+            is_invalid = _status_and_error_code(wanted)[0] == _BAD_REQUEST
+            return wanted if is_invalid and _is_missing(trace, position, kind, named[1]) else body
     if (named := _CREATE.match(step.subject)) and "did_create" in wanted and "did_create" not in body:
-        return body if _is_stream_missing(trace, position, named[1]) else {**body, "did_create": True}
+        return body if _is_missing(trace, position, "STREAM", named[1]) else {**body, "did_create": True}
     if step.subject == "$JS.API.STREAM.NAMES" and body.get("total") and body.get("streams") == []:
         return {**body, "streams": None}
     if step.subject == "$JS.API.INFO":
@@ -136,12 +156,12 @@ def _to_standalone_response(
     return body
 
 
-def _is_stream_missing(trace: Trace, position: int, stream: str) -> bool:
-    """Return whether the reference server lacks ``stream`` when the step at ``position`` arrives."""
+def _is_missing(trace: Trace, position: int, kind: str, name: str) -> bool:
+    """Return whether the named stream or consumer is missing on the reference server before the given step."""
     step = trace.steps[position]
-    info = Request(at=step.at, account=step.account, lane="exists", subject=f"$JS.API.STREAM.INFO.{stream}")
+    info = Request(at=step.at, account=step.account, lane="exists", subject=f"$JS.API.{kind}.INFO.{name}")
     responses = refjs_replies_or_error(replace(trace, steps=[*trace.steps[:position], info])).get("exists", ())
-    return any(_status_and_error_code(json_body_of(each)) == _NOT_FOUND for each in responses)
+    return any(_status_and_error_code(json_body_of(each)) == _NOT_FOUND[kind] for each in responses)
 
 
 def _status_and_error_code(body: dict[str, Json]) -> tuple[Json, Json]:

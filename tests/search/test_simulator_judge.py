@@ -26,3 +26,11 @@ def test_source_of_an_interest_stream_is_connected_before_the_first_client_after
         Path(__file__).with_name("found") / "simulator-source-of-interest-stream-after-power-failure.json"
     )
     assert simulator.decide(found, 10).failure == ""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("name", "seed"), [("unpin-of-missing-consumer", 718), ("restored-consumer-advisory", 327)])
+def test_cluster_that_differs_from_one_server_as_nats_server_does_passes(name: str, seed: int) -> None:
+    """A cluster looks up a consumer before it reads an UNPIN request, and announces each restored consumer."""
+    found = trace.read(Path(__file__).with_name("found") / f"simulator-{name}.json")
+    assert simulator.decide(found, seed).failure == ""

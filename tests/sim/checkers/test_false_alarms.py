@@ -7,7 +7,7 @@ from typing import Any, Final
 import pytest
 
 from refjs.conform.traces.run import refjs_replies_or_error
-from refjs.conform.traces.trace import Request, Trace
+from refjs.conform.traces.trace import Request, Trace, Upload
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
@@ -365,3 +365,32 @@ def test_stream_not_found_is_excused_only_for_a_missing_stream() -> None:
     expected = refjs_replies_or_error(trace)
 
     assert as_standalone_responses(trace, expected, {"S": denial, "T": denial}) == {"S": denial, "T": expected["T"]}
+
+
+def test_consumer_not_found_is_excused_only_for_a_missing_consumer() -> None:
+    """M5 accepts "consumer not found" for a malformed UNPIN request only if the consumer is really missing."""
+    consumer: Any = {"stream_name": "%S", "config": {"durable_name": "C"}}
+    steps = [
+        Request(at=0, lane="stream", subject="$JS.API.STREAM.CREATE.%S", json={"name": "%S"}),
+        Request(at=12, lane="consumer", subject="$JS.API.CONSUMER.CREATE.%S.C", json=consumer),
+        *(Request(at=24, lane=name, subject=f"$JS.API.CONSUMER.UNPIN.%S.{name}") for name in "CD"),
+    ]
+    trace = Trace(steps=[*steps], end=50)
+    denial: Any = [{"json": {"error": {"code": 404, "err_code": 10014}}}]
+    expected = refjs_replies_or_error(trace)
+
+    assert as_standalone_responses(trace, expected, {"C": denial, "D": denial}) == {"C": denial, "D": expected["D"]}
+
+
+@pytest.mark.parametrize(
+    ("heard", "kept"), [((10, 105), (10,)), ((10, 105, 200), (10, 200)), ((10, 20), (10, 20)), ((105,), (105,))]
+)
+def test_restore_excuses_one_surplus_create_advisory_after_it(heard: tuple[int, ...], kept: tuple[int, ...]) -> None:
+    """M5 still sees a consumer's advisory that is repeated before the restore, or more than once after it."""
+
+    def advisories(*times: int) -> Any:  # noqa: ANN401 - JSON
+        return {"any": [{"at": f"@{at}", "subject": "$JS.EVENT.ADVISORY.CONSUMER.CREATED.S.C"} for at in times]}
+
+    trace = Trace(steps=[Upload(at=100, lane="upload", archive="archive", restore="restore")], end=300)
+
+    assert as_standalone_responses(trace, advisories(10), advisories(*heard)) == advisories(*kept)
