@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import ssl
 from contextlib import AbstractContextManager, ExitStack
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from websockets.asyncio.client import connect as connect_async
 from websockets.exceptions import ConnectionClosedError, ConnectionClosedOK
 from websockets.sync.client import ClientConnection, connect
 
@@ -203,6 +205,17 @@ def test_websocket_ping_interval_applies_only_to_websocket_clients() -> None:
         assert b"\r\nPING" not in said
 
 
+async def ping_over_tls(serving: Serving, context: ssl.SSLContext) -> tuple[dict[str, Any], bytes]:
+    """Return INFO and the answer to a PING.
+
+    The synchronous client shares a TLS 1.3 session between two threads, and sometimes loses its upgrade request.
+    """
+    async with asyncio.timeout(TIMEOUT_SECONDS), connect_async(url(serving), ssl=context, open_timeout=None) as link:
+        said = json.loads((await link.recv(decode=False)).removeprefix(b"INFO "))
+        await link.send(HELLO + b"PING\r\n")
+        return said, await link.recv(decode=False)
+
+
 @pytest.mark.req("PRO-AUT-012")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_wss_serves_clients_and_logs_handshake_errors(tmp_path: Path, loop: str) -> None:
@@ -212,12 +225,9 @@ def test_wss_serves_clients_and_logs_handshake_errors(tmp_path: Path, loop: str)
     tls = TlsConfig(cert_file=str(pair.cert_file), key_file=str(pair.key_file), timeout=500 * MILLISECOND)
     with serve(replace(PLAIN, tls=tls), loop=loop) as serving:
         assert url(serving).startswith("wss://")
-        context = ssl.create_default_context(cafile=authority.ca_file)
-        with open_at(serving, ssl=context) as connection:
-            said = info(connection)
-            assert (said["tls_required"], said["tls_available"]) == (True, True)
-            connection.send(HELLO + b"PING\r\n")
-            assert heard(connection, b"\r\n") == b"PONG\r\n"
+        said, answer = asyncio.run(ping_over_tls(serving, ssl.create_default_context(cafile=authority.ca_file)))
+        assert (said["tls_required"], said["tls_available"]) == (True, True)
+        assert answer == b"PONG\r\n"
         with pytest.raises(ssl.SSLError):
             open_at(serving, ssl=ssl.create_default_context())
         wait_for_log(serving, "[ERR] websocket: TLS handshake error from 127.0.0.1:")
