@@ -168,7 +168,7 @@ def test_control_request_needs_a_login_and_publish_permission(tmp_path: Path) ->
         assert b"Permissions Violation" in first_reply(server.url, login % b"b" + request)
         with open_websocket(local.hub.server.ports()["websocket"][0], proxy=None) as page:
             page.send(login % b"a" + request)
-            assert b"any web page can open a WebSocket" in next(bytes(each) for each in page if b"MSG" in each)  # type: ignore[arg-type]
+            assert b"any web page can open a WebSocket" in next(bytes(each) for each in page if b"MSG r " in each)  # type: ignore[arg-type]
         assert not server.status()["frozen"]
         assert connect(server.url.replace("//", "//a:p@")).freeze()
         assert server.status()["frozen"]

@@ -25,7 +25,7 @@ def mute_client(url: str) -> socket.socket:
     link = socket.create_connection(("127.0.0.1", urlsplit(url).port or 0), PATIENCE)
     link.sendall(b'CONNECT {"name":"mute","verbose":false}\r\nPING\r\n')
     received = b""
-    while b"PONG" not in received:
+    while b"PONG\r\n" not in received:
         received += link.recv(4096)
     return link
 

@@ -114,7 +114,7 @@ link.write('CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB
 async function ask(subject, body) {
   link.write(`PUB ${subject} _INBOX.a ${body.length}\r\n${body}\r\n`);
   let reply = "";
-  while (!reply.includes("MSG")) reply += await once(link, "data");
+  while (!/^H?MSG /m.test(reply)) reply += await once(link, "data");
   return reply;
 }
 test("unfinished", { todo: true }, () => { throw new Error("not written yet"); });
@@ -122,7 +122,7 @@ test("parent", async (t) => {
   await t.test("child", () => ask("$JS.API.STREAM.CREATE.S", '{"name":"S"}'));
   const reply = await ask("S", "1");
   link.destroy();
-  if (reply.includes("HMSG")) throw new Error("no responders");
+  if (/^HMSG /m.test(reply)) throw new Error("no responders");
 });
 """
 
