@@ -88,6 +88,14 @@ def test_every_test_has_a_docstring() -> None:
 
 
 @pytest.mark.long
+def test_no_test_relies_on_a_single_flush() -> None:
+    """Tests wait for the server with ``flush_commands``. Programs that stand for a user's own code call the library."""
+    exempt = ("tests/support/waiting.py", "tests/interop/programs/", "tests/libraries/broken_driver.py")
+    tests = [source for source in sources("tests") if not source.name.startswith(exempt)]
+    assert broken(tidy.single_flush, tests) == ""
+
+
+@pytest.mark.long
 def test_no_file_contains_a_machine_specific_path() -> None:
     """No file names a path that exists only on its author's machine."""
     paths = [path for pattern in TEXTS for path in ROOT.rglob(pattern) if not BUILT & set(path.relative_to(ROOT).parts)]
@@ -111,6 +119,7 @@ SAMPLES: Final = [
     (tidy.size, "\n" * 801, "801 lines"),
     (tidy.module_docstring, "x = 1\n", "says nothing"),
     (tidy.test_docstring, "def test_it() -> None:\n    pass\n", "does not state"),
+    (tidy.single_flush, "async def f() -> None:\n    await shop.nc.flush(5)", "overtakes"),
     (tidy.boolean_multiplication, "x = 's' * (n > 1)", "by a boolean"),
     (tidy.boolean_multiplication, "x = (not a) * [b]", "by a boolean"),
     (tidy.boolean_multiplication, "x = [a] * bool(b)", "by a boolean"),

@@ -121,6 +121,16 @@ def test_docstring(source: Source) -> Iterator[str]:
             yield source.complaint(function, f"{function.name} does not state its property")
 
 
+def single_flush(source: Source) -> Iterator[str]:
+    """Complain about a call of nats-py's ``flush``, which can return before the server has the earlier commands."""
+    for node in source.nodes:
+        match node:
+            case ast.Await(ast.Call(ast.Attribute(attr="flush"))):
+                yield source.complaint(node, "the PING of flush() overtakes buffered commands: use flush_commands()")
+            case _:
+                pass
+
+
 def boolean_multiplication(source: Source) -> Iterator[str]:
     """Complain about ``value * condition``, which hides a branch in arithmetic."""
     for node in source.nodes:

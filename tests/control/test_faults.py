@@ -14,7 +14,7 @@ from refjs.control.operations import ACTIONS, OPERATIONS
 from refjs.control.traffic import classify_inbound
 from tests.control.helpers import PATIENCE, Shop, coroutine
 from tests.support.manual import sections
-from tests.support.waiting import until_async
+from tests.support.waiting import flush_commands, until_async
 
 pytestmark = pytest.mark.refjs(frozen=True, seed=1)
 cluster = pytest.mark.refjs(size=3)
@@ -84,7 +84,7 @@ async def test_drop_rule_hits_exactly_the_selected_messages(
     await refjs_async.fault("drop", **fields)
     for number in "123456":
         await shop.nc.publish(f"orders.{number}")
-    await shop.nc.flush()
+    await flush_commands(shop.nc)
     subjects = (await shop.js.stream_info("ORDERS", subjects_filter=">")).state.subjects or {}
     assert "".join(sorted(each[-1] for each in subjects)) == stored
     assert (await refjs_async.faults())["faults"][0]["hits"] == 6 - len(stored)

@@ -16,6 +16,7 @@ from nats.js.api import Placement
 
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
+from tests.support.waiting import flush_commands
 
 pytestmark = pytest.mark.peer
 
@@ -103,7 +104,7 @@ async def _play(server: Deployment) -> Seen:
     await js.add_stream(name="S", subjects=["s.*"], placement=placement)
     await js.add_stream(name="I", subjects=["i.*"], retention="interest", placement=placement)
     for client in (receiver, other, publisher):
-        await client.flush()
+        await flush_commands(client)
     seen: Seen = []
     plain = {"Nats-Trace-Dest": "trace.here"}
     cases = [
@@ -117,9 +118,9 @@ async def _play(server: Deployment) -> Seen:
     ]
     for client, subject, headers in cases:
         await client.publish(subject, b"hi", headers=headers)
-        await client.flush()
+        await flush_commands(client)
         for each in (publisher, receiver, other):
-            await each.flush()
+            await flush_commands(each)
         await js.stream_info("S")  # The stream has now handled the earlier messages.
         traced = headers not in UNTRACED  # nats-server publishes traces asynchronously.
         seen.append((subject, await _traces(reported, reached, traced=traced)))

@@ -63,15 +63,6 @@ class Stage:
             await client.request(f"$JS.API.STREAM.DELETE.{name}", b"", timeout=30)
 
 
-async def settled(client: Client) -> None:
-    """Return after the server has processed everything that the client has sent.
-
-    This flushes twice, because the client's PING can overtake data that it has not written yet.
-    """
-    await client.flush()
-    await client.flush()
-
-
 async def _ignore(_error: Exception) -> None:
     """Ignore the client's asynchronous errors, which the scenarios do not test."""
 

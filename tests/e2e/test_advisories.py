@@ -11,6 +11,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
+from tests.support.waiting import flush_commands
 
 Said = dict[str, object]
 _OWN = ("id", "timestamp", "ack_time")
@@ -62,8 +63,7 @@ async def _listen(server: ServerProcess) -> list[tuple[str, Said]]:
         await asyncio.wait_for(given_up.wait(), timeout=30)
         await _request(client, "CONSUMER.DELETE.S.C")
         await _request(client, "STREAM.DELETE.S")
-        await client.flush()
-        await client.flush()
+        await flush_commands(client)
     finally:
         await client.close()
     return sorted(said, key=lambda entry: (entry[0], str(entry[1].get("stream_seq"))))

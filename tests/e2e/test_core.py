@@ -11,7 +11,8 @@ from nats.aio.msg import Msg
 from nats.errors import NoRespondersError
 from nats.js import JetStreamContext
 
-from tests.e2e.conftest import Stage, settled
+from tests.e2e.conftest import Stage
+from tests.support.waiting import flush_commands
 
 WAIT = 30.0
 
@@ -42,7 +43,7 @@ def test_messages_from_one_publisher_arrive_in_order(stage: Stage) -> None:
     async def scenario(client: Client, _js: JetStreamContext) -> None:
         publisher = await stage.connect()
         subscription = await client.subscribe("numbers")
-        await settled(client)
+        await flush_commands(client)
         for number in range(1000):
             await publisher.publish("numbers", str(number).encode())
         await publisher.close()
@@ -60,7 +61,7 @@ def test_concurrent_requests_get_their_own_replies(stage: Stage) -> None:
 
         service = await stage.connect()
         await service.subscribe("double", cb=double)
-        await settled(service)
+        await flush_commands(service)
         answers = await asyncio.gather(*(client.request("double", b"%d" % n, timeout=WAIT) for n in range(50)))
         assert [answer.data for answer in answers] == [b"%d" % n * 2 for n in range(50)]
         await service.close()
@@ -98,7 +99,7 @@ def test_queue_group_delivers_each_message_to_one_member(stage: Stage) -> None:
         for number in range(300):
             await client.publish("work", str(number).encode())
         await asyncio.wait_for(complete.wait(), WAIT)
-        await settled(client)
+        await flush_commands(client)
         assert sorted(number for _, number in received) == list(range(300))
         assert {who for who, _ in received} == {0, 1, 2}
 
@@ -150,11 +151,11 @@ def test_drain_delivers_the_messages_already_published(stage: Stage) -> None:
 
         drained = await stage.connect()
         await drained.subscribe("drained", cb=note)
-        await settled(drained)
+        await flush_commands(drained)
         for _ in range(100):
             await client.publish("drained", b"x")
-        await settled(client)
-        await settled(drained)
+        await flush_commands(client)
+        await flush_commands(drained)
         await drained.drain()
         assert len(received) == 100
         assert drained.is_closed

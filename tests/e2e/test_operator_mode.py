@@ -34,6 +34,7 @@ from refjs.testing.identities import (
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.differential.accounts.operator_cases import shows
 from tests.differential.accounts.security_play import Real
+from tests.support.waiting import flush_commands
 
 SERVERS = [
     pytest.param(RefjsServer, id="refjs"),
@@ -171,7 +172,7 @@ def test_an_account_is_pushed_and_survives_a_restart(start: Start, tmp_path: Pat
 
     async def enter(server: ServerProcess) -> None:
         client = await connect(server, user_credentials=realm.credentials(tmp_path / "p.creds", pushed))
-        await client.flush()
+        await flush_commands(client)
         await client.close()
 
     resolver = f'{{ type: full, dir: "{tmp_path / "jwt"}", allow_delete: true, interval: "2m" }}'
@@ -210,7 +211,7 @@ def test_auth_callout_admits_or_rejects_users_and_sets_permissions(start: Start)
     async def run(server: ServerProcess) -> None:
         service = await connect(server, user="auth", password="p")
         await service.subscribe("$SYS.REQ.USER.AUTH", cb=decide)
-        await service.flush()
+        await flush_commands(service)
         errors: list[Exception] = []
 
         async def note(error: Exception) -> None:

@@ -14,6 +14,7 @@ from nats.js.api import StorageType
 
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
+from tests.support.waiting import flush_commands
 
 WAIT = 30.0
 Kind = type[RefjsServer] | type[RealServer]
@@ -100,13 +101,13 @@ def test_client_reconnects_and_resubscribes_after_a_restart(kind: Kind) -> None:
     async def main(server: ServerProcess) -> None:
         client = await nats.connect(server.url, reconnect_time_wait=0.05, max_reconnect_attempts=200)
         subscription = await client.subscribe("news")
-        await client.flush()
+        await flush_commands(client)
         await asyncio.get_running_loop().run_in_executor(None, server.restart)
         other = await nats.connect(server.url)
         received = asyncio.ensure_future(subscription.next_msg(10))
         while not received.done():
             await other.publish("news", b"again")
-            await other.flush()
+            await flush_commands(other)
         assert (await received).data == b"again"
         await other.close()
         await client.close()

@@ -17,6 +17,7 @@ import refjs
 from refjs.testing.peer import ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.support.certificates import Authority
+from tests.support.waiting import flush_commands
 
 GUIDE = Path(refjs.__file__).resolve().parents[1] / "docs" / "run-the-server" / "README.md"
 
@@ -44,7 +45,7 @@ async def _play(url: str, trusted: Path) -> None:
     shop = await nats.connect(url, tls=tls, user="shop", password="counter")
     billing = await nats.connect(url, tls=tls, user="billing", password="ledger", error_cb=errors.put)
     heard = await billing.subscribe("orders.*")
-    await billing.flush()
+    await flush_commands(billing)
     js = shop.jetstream()
     await js.add_stream(name="ORDERS", subjects=["orders.*"])
     for subject in ("orders.new", "orders.paid"):

@@ -15,6 +15,7 @@ from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.diagnosis import Decision, Question, QuestionError, explain, suspicious
 from tests.explain.scene import Scene
+from tests.support.waiting import flush_commands
 
 LOCKED = UserConfig("locked", "x", permissions=Permissions(subscribe=SubjectRule(allow=("orders.>",))))
 A = AccountConfig("A", users=(UserConfig("a", "x"), LOCKED))
@@ -176,7 +177,7 @@ async def create_and_publish(url: str, msg_id: str = "1", *, exists: bool = Fals
     if not exists:
         await client.jetstream(timeout=60).add_stream(name="S", subjects=["s"])
     await client.publish("s", b"x", headers={"Nats-Msg-Id": msg_id})
-    await client.flush(60)
+    await flush_commands(client)
     await client.close()
 
 

@@ -20,7 +20,7 @@ from nats.errors import TimeoutError as NatsTimeoutError
 from refjs.server.settings.top import read_config
 from refjs.testing.peer import RealServer
 from tests.support.served_in_thread import ServedInThread
-from tests.support.waiting import until_async
+from tests.support.waiting import flush_commands, until_async
 
 SECONDS = 30.0
 _POLL_SECONDS = 0.02
@@ -156,7 +156,7 @@ async def answer(client: Client, subject: str, text: bytes, queue: str = "") -> 
         await message.respond(text + message.data)
 
     await client.subscribe(subject, queue, cb=respond)
-    await client.flush()
+    await flush_commands(client)
 
 
 async def asked(client: Client, subject: str, body: bytes = b"") -> bytes:

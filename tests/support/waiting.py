@@ -1,4 +1,4 @@
-"""Polls a condition in real time, for tests of sockets and processes."""
+"""Waits in real time, for tests of sockets and processes."""
 
 from __future__ import annotations
 
@@ -7,10 +7,14 @@ import inspect
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from nats.aio.client import Client
 
 _FIRST_PAUSE: Final = 0.002
 _LONGEST_PAUSE: Final = 0.05
+_FLUSH_SECONDS: Final = 60
 
 
 def _pauses(seconds: float) -> Iterator[float]:
@@ -49,6 +53,15 @@ async def until_async(holds: Callable[[], object], what: str = "", seconds: floa
         pause = next(pauses, 0)
         assert pause, f"not within {seconds} s: {what}"
         await asyncio.sleep(pause)
+
+
+async def flush_commands(client: Client) -> None:
+    """Return after the server has read every command that the client has issued.
+
+    nats-py writes the PING of ``flush`` ahead of its buffered commands, so only a second PONG confirms those commands.
+    """
+    await client.flush(_FLUSH_SECONDS)
+    await client.flush(_FLUSH_SECONDS)
 
 
 def wait_for_ports_file(directory: Path) -> Path:

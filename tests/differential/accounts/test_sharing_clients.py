@@ -14,6 +14,7 @@ from nats.errors import NoRespondersError
 from tests.differential.accounts.guide_cases import examples
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
+from tests.support.waiting import flush_commands
 
 pytestmark = pytest.mark.peer
 
@@ -32,11 +33,11 @@ async def _use(server: Deployment) -> list[object]:
     await orders.subscribe("price.*", cb=answer)
     await orders.subscribe("slow", cb=answer)
     metrics = await orders.subscribe("metrics")
-    await orders.flush()
+    await flush_commands(orders)
     seen += [(await web.request(subject, b"", timeout=_SECONDS)).data for subject in ("ask.tea", "slow")]
     seen.append(list(json.loads((await metrics.next_msg(_SECONDS)).data)))
     events = await web.subscribe("orders.events.>")
-    await web.flush()
+    await flush_commands(web)
     for subject in ("events.a", "old.b"):
         await orders.publish(subject, subject.encode())
     seen += [(message.subject, message.data) for message in [await events.next_msg(_SECONDS) for _ in range(2)]]

@@ -14,6 +14,7 @@ from nats.js.api import AckPolicy, ConsumerConfig
 
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
+from tests.support.waiting import flush_commands
 
 pytestmark = pytest.mark.peer
 
@@ -57,7 +58,7 @@ async def _scenario(server: Deployment) -> list[str]:
         assert message.metadata.sequence.stream == 1, "the official client reads both forms"
         seen.append(await _answered(owner, message.reply))
     pushed = await other.subscribe("out")
-    await other.flush()
+    await flush_commands(other)
     controlled = ConsumerConfig(durable_name="push", deliver_subject="out", flow_control=True, idle_heartbeat=5)
     await js.add_consumer("S", controlled)
     for _ in range(31):  # One of these is a flow control request.

@@ -19,7 +19,7 @@ from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.support.cluster_load import Publisher, connect, create_stream, lose_nothing, read_all
-from tests.support.waiting import until_async
+from tests.support.waiting import flush_commands, until_async
 
 
 @pytest.fixture(scope="module", name="cluster")
@@ -143,7 +143,7 @@ async def _serve(client: Client, subject: str) -> None:
         await message.respond(b"yes")
 
     await client.subscribe(subject, cb=answer)
-    await client.flush()
+    await flush_commands(client)
 
 
 async def _found(client: Client, subject: str) -> None:

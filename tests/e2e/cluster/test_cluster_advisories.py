@@ -17,6 +17,7 @@ from nats.errors import NoRespondersError
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer
 from tests.support.cluster_load import connect, create_stream
+from tests.support.waiting import flush_commands
 
 SYSTEM: Final = """
 accounts { $SYS { users: [{user: s, password: s}] }, A { jetstream: enabled, users: [{user: a, password: a}] } }
@@ -126,7 +127,7 @@ def test_lost_quorum_publishes_an_advisory_and_shows_no_leader(cluster: ClusterP
     async def scenario(client: Client, operator: Client) -> None:
         await _lead(client, "n1")
         lost = await operator.subscribe("$JS.EVENT.ADVISORY.STREAM.QUORUM_LOST.S")
-        await operator.flush()
+        await flush_commands(operator)
         for server in ("n2", "n3"):
             cluster.servers[server].kill()
         reported = await _next(lost)

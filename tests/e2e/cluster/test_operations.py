@@ -22,7 +22,7 @@ from refjs.testing.peer import ServerProcess
 from tests.control.helpers import coroutine
 from tests.e2e.cluster.test_health_checks import KINDS, fetch_page
 from tests.support.cluster_load import connect, create_stream
-from tests.support.waiting import until_async
+from tests.support.waiting import flush_commands, until_async
 
 pytestmark = pytest.mark.parametrize("kind", KINDS)
 
@@ -222,7 +222,7 @@ async def test_paused_server_delivers_the_messages_sent_during_the_pause(kind: t
         await create_stream(publisher)
         subscriber = await nats.connect(frozen.url, ping_interval=120)
         subscription = await subscriber.subscribe("news")
-        await subscriber.flush()
+        await flush_commands(subscriber)
         await asyncio.sleep(1)
         frozen.send_signal(signal.SIGSTOP)
         try:

@@ -31,7 +31,7 @@ from tests.e2e.cluster.test_health_checks import fetch_page
 from tests.e2e.cluster.test_upgrade import _api, _is_healthy, _lead
 from tests.support.cluster_load import STREAM, TIMEOUT, connect
 from tests.support.store_files import corrupt, files_with, overwrite, read_files
-from tests.support.waiting import until_async
+from tests.support.waiting import flush_commands, until_async
 
 pytestmark = pytest.mark.slow
 
@@ -252,8 +252,7 @@ async def test_follower_killed_during_a_compressed_erase_finishes_on_restart() -
             await until_async(partial(is_only_compressed, secret), "the message is compressed")
             before, deadline = segment_files(follower), time.monotonic() + 5
             await stream.client.publish(f"$JS.API.STREAM.MSG.DELETE.{STREAM}", json.dumps({"seq": seq}).encode(), "r")
-            await stream.client.flush()
-            await stream.client.flush()  # The client's first PING can overtake the request.
+            await flush_commands(stream.client)
             # The temporary file exists too briefly for a random kill to hit it, so every other kill waits for it.
             while time.monotonic() < deadline:
                 files = segment_files(follower)

@@ -28,7 +28,7 @@ from tests.e2e.test_operator_mode import Realm
 from tests.server.reloads.peers import Peer
 from tests.support.certificates import Authority
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected
-from tests.support.waiting import until_async
+from tests.support.waiting import flush_commands, until_async
 
 HUB = """
 server_name: hub
@@ -208,8 +208,8 @@ def test_user_permissions_and_deny_lists_filter_the_link(kinds: tuple[Kind, Kind
 
     async def scenario(hub: Client, leaf: Client) -> None:
         at_hub, at_leaf = await hub.subscribe(">"), await leaf.subscribe(">")
-        await hub.flush()
-        await leaf.flush()
+        await flush_commands(hub)
+        await flush_commands(leaf)
         await answer(hub, "pub.up", b"hub")
         await answer(leaf, "sub.down", b"leaf")
         assert await asked(leaf, "pub.up") == b"hub"
@@ -397,7 +397,7 @@ def test_auth_callout_assigns_a_leaf_to_an_account(kinds: tuple[Kind, Kind]) -> 
                 await message.respond(response(request, jwt=user_of(request)))
 
             await service.subscribe("$SYS.REQ.USER.AUTH", cb=decide)
-            await service.flush()
+            await flush_commands(service)
             with kinds[1](leaf.replace("PORT", str(above.leaf_port))) as below:
                 async with connected(below) as client:
                     await answer(app, "svc", b"answer to ")

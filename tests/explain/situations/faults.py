@@ -22,6 +22,7 @@ from tests.explain.situations.deployment import (
     retry,
     write_accounts,
 )
+from tests.support.waiting import flush_commands
 
 PATIENCE = 33
 """The seconds after which a consumer without a client counts as stalled."""
@@ -288,7 +289,7 @@ async def pull_larger_than_max_pending(world: Deployment) -> Injected:
         try:
             for each in await (await client.jetstream().pull_subscribe_bind(consumer, name)).fetch(150, timeout=1):
                 await each.ack()
-            await client.flush()
+            await flush_commands(client)
         finally:
             await close_quietly(client)
 

@@ -286,6 +286,7 @@ async def reconnect() -> None:
     worker = await js.pull_subscribe("kept", "W")
     waiting = asyncio.create_task(refusal(worker.fetch(1, 4 * PATIENCE)))
     await client.flush()
+    await client.flush()  # The first PING overtakes the pull request.
     say("ask", "restart")
     await asyncio.to_thread(sys.stdin.readline)
     say("waiting", await waiting)
