@@ -27,6 +27,7 @@ class Client:
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=10)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # A second write would wait for 40 ms.
         self._lines = self._socket.makefile("rb")
         self.inbox = f"inbox{self._socket.getsockname()[1]}"
         self._socket.sendall(f'CONNECT {{"verbose":false,"headers":true}}\r\nSUB {self.inbox} 1\r\n'.encode())
@@ -101,8 +102,10 @@ def overflow_expected_sequence(client: Client) -> tuple[object, object]:
 def read_high_sequence(client: Client) -> tuple[object, object]:
     """The third message after the first sequence 2^63 - 1 must get the sequence 2^63 + 1."""
     client.create("B", first_seq=(1 << 63) - 1, allow_rollup_hdrs=True)
-    acks = [client.ask("B.a", b"x", header) for header in ("", "Nats-Rollup: sub", "")]
-    return json.loads(acks[-1])["seq"], (1 << 63) + 1
+    client.ask("B.a", b"x")
+    client.ask("B.a", b"x", "Nats-Rollup: sub")
+    time.sleep(_SETTLE_SECONDS)  # The server loses the sequence in the background, after it has sent the ack.
+    return json.loads(client.ask("B.a", b"x"))["seq"], (1 << 63) + 1
 
 
 def repeat_create_without_sources(client: Client) -> tuple[object, object]:
@@ -144,7 +147,7 @@ def pull_negative_batch(client: Client) -> tuple[object, object]:
 def consume_from_time_after_skip(client: Client) -> tuple[object, object]:
     """A ``by_start_time`` consumer must find a stored message, although the stream has dropped the next message."""
     pending = []
-    for name in ("TIME1", "TIME2", "TIME3", "TIME4"):  # The bug is absent if a 100 ms clock ticks between the two.
+    for name in (f"TIME{number}" for number in range(20)):  # The bug is absent if a 100 ms clock ticks between the two.
         client.create(name, retention="interest")
         client.consume(name, filter_subject=f"{name}.wanted")
         client.send(f"{name}.wanted", b"x")
@@ -244,12 +247,16 @@ def copy_with_null_transform(client: Client) -> tuple[object, object]:
 
 def mirror_beyond_end(client: Client) -> tuple[object, object]:
     """A mirror that starts beyond the end of its origin must report no lag after it has caught up."""
-    client.create("J")
-    client.copy("J2", mirror={"name": "J", "opt_start_seq": 3})
-    for _ in range(3):
-        client.ask("J.a", b"x")
+    names = [f"J{number}" for number in range(8)]  # The bug is absent if the mirror's consumer wakes between publishes.
+    for name in names:
+        client.create(name)
+        client.api(f"STREAM.CREATE.{name}M", name=f"{name}M", mirror={"name": name, "opt_start_seq": 3})
     time.sleep(_SETTLE_SECONDS)
-    return client.api("STREAM.INFO.J2")["mirror"]["lag"], 0
+    for name in names:
+        for _ in range(3):
+            client.ask(f"{name}.a", b"x")
+    time.sleep(_SETTLE_SECONDS)
+    return max(client.api(f"STREAM.INFO.{name}M")["mirror"]["lag"] for name in names), 0
 
 
 def restore_lowered_size(client: Client) -> tuple[object, object]:
