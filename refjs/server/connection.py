@@ -265,12 +265,15 @@ class SocketConnection(asyncio.Protocol):
         self._watch = None
         waiting = self._transport.get_write_buffer_size()
         if self._total_bytes_written() - waiting < self._mark:
-            deadline = format_duration(self._settings.limits.write_deadline)
-            chunks = -(-waiting // _CHUNK)
-            detected = f"WriteDeadline of {deadline} exceeded with {chunks} chunks of {waiting} total bytes."
-            self._close_slow_consumer("Write Deadline", detected)
+            self._close_for_write_deadline(waiting)
         elif waiting:
             self._start_write_deadline_timer()
+
+    def _close_for_write_deadline(self, waiting: int) -> None:
+        deadline = format_duration(self._settings.limits.write_deadline)
+        chunks = -(-waiting // _CHUNK)
+        detected = f"WriteDeadline of {deadline} exceeded with {chunks} chunks of {waiting} total bytes."
+        self._close_slow_consumer("Write Deadline", detected)
 
     def _total_bytes_written(self) -> int:
         """Return the total bytes passed to the transport, measured after TLS and WebSocket encoding."""

@@ -37,7 +37,7 @@ from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
 from refjs.server.links.leafnodes import UNCOMPRESSED
-from refjs.server.links.route_connection import BACKLOG_FULL, AcceptedRoute, DialedRoute, RouteConnection
+from refjs.server.links.route_connection import AcceptedRoute, DialedRoute, RouteConnection
 from refjs.server.links.route_remote import RouteRemote, host_port_of, parse_route_url
 from refjs.server.listen import (
     BACKLOG,
@@ -223,8 +223,8 @@ class Routes:
             if route is not None:
                 route.send_to_peers(outgoing)
                 # Raft has its own flow control, and a slow follower must not hold up a stream's publishers.
-                if route.pending() > BACKLOG_FULL and _routes_message_to(peer, effects):
-                    self._node.congestion.persists = route.is_backlog_undrained
+                if route.is_window_full() and _routes_message_to(peer, effects):
+                    self._node.congestion.persists = route.await_peer_reading()
         return here
 
     def stop_advertising(self) -> Endpoints:
