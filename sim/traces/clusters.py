@@ -105,7 +105,8 @@ def as_standalone_responses(
     every replica in an account's usage, and publishes an advisory for each restored consumer (EVT-ADV-003).
     """
     found = dict(actual)
-    for at in (step.at for step in trace.steps if isinstance(step, Upload)):
+    # The latest upload is first, because a consumer's own advisory can also follow an earlier upload.
+    for at in (step.at for step in reversed(trace.steps) if isinstance(step, Upload)):
         found = {lane: _drop_restore_advisories(expected.get(lane, []), heard, at) for lane, heard in found.items()}
     for position, step in enumerate(trace.steps):
         if not isinstance(step, Request) or len(expected.get(step.lane, ())) != 1:

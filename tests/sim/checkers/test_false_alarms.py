@@ -394,3 +394,13 @@ def test_restore_excuses_one_surplus_create_advisory_after_it(heard: tuple[int, 
     trace = Trace(steps=[Upload(at=100, lane="upload", archive="archive", restore="restore")], end=300)
 
     assert as_standalone_responses(trace, advisories(10), advisories(*heard)) == advisories(*kept)
+
+
+def test_earlier_upload_does_not_excuse_the_advisory_of_a_created_consumer() -> None:
+    """The consumer is created between two uploads, so only the second one can have restored it."""
+    created, restored = ({"at": f"@{at}", "subject": "$JS.EVENT.ADVISORY.CONSUMER.CREATED.S.C"} for at in (50, 105))
+    uploads = [Upload(at=at, lane=f"upload{at}", archive="archive", restore="restore") for at in (10, 100)]
+    expected: Any = {"any": [created]}
+    actual: Any = {"any": [created, restored]}
+
+    assert as_standalone_responses(Trace(steps=[*uploads], end=300), expected, actual) == expected
