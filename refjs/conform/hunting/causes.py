@@ -90,10 +90,13 @@ class Causes:
         if cause.explains >= _COMMON:
             self.passed |= deviation.mismatch.details
 
+    def has_only_common_details(self, deviation: TraceDeviation) -> bool:
+        """Return whether every difference of a play is in a field or a status that differs in many traces."""
+        return all(each.is_among(self.passed) for each in (deviation.mismatch, *deviation.later))
+
     def explains_all_of(self, deviation: TraceDeviation) -> bool:
-        """Return whether a play differs only in details that are passed, and first in a known way."""
-        is_minor = all(each.is_among(self.passed) for each in (deviation.mismatch, *deviation.later))
-        return is_minor and self.find_matching_cause(deviation) is not None
+        """Return whether a play has only common differences, and the first one has a known cause."""
+        return self.has_only_common_details(deviation) and self.find_matching_cause(deviation) is not None
 
     def is_symptom_limit_reached(self, deviation: TraceDeviation) -> bool:
         """Return whether the limit on differences with the symptom of ``deviation`` has been reached."""

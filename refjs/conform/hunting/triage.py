@@ -156,9 +156,7 @@ class Triage:
         if deviation is not None and deviation.inconclusive:
             self._postpone_case(case, trace)
         elif deviation is not None:
-            if case.name and not all(
-                each.is_among(self._causes.passed) for each in (deviation.mismatch, *deviation.later)
-            ):
+            if case.name and not self._causes.has_only_common_details(deviation):
                 self.differing.append(case.name)
             for each in split_into_differences(deviation):
                 self._match_cause_or_queue_deviation(case, each, max(turns - 1, 0) if each is deviation else 0)
@@ -179,11 +177,11 @@ class Triage:
             self._confirm_shortest_in_group(group)
 
     def _replay_without_cause(self, difference: _Difference, cause: Cause) -> None:
-        deviation, passed = difference.deviation, self._causes.passed
-        if not deviation.mismatch.is_among(passed):
+        deviation = difference.deviation
+        if not deviation.mismatch.is_among(self._causes.passed):
             trace = trace_avoiding_known_bug(deviation, cause) if difference.turns else None
         else:  # The play may have ended before the detail was passed. A new one would then show another difference.
-            trace = None if all(each.is_among(passed) for each in deviation.later) else deviation.trace
+            trace = None if self._causes.has_only_common_details(deviation) else deviation.trace
         if trace is not None and difference.turns:
             self._scheduler.add_task(self._play_and_examine_trace(difference.case, trace, difference.turns))
 
