@@ -237,7 +237,7 @@ class _Concurrent(Comparison):
         self._was_ever_slow = False
         self._begun = 0
         self._with_api: set[str] = set()
-        """The URLs of the servers whose API has responded. One that never does has not stalled."""
+        """The URLs of the servers whose JetStream API has responded. Only those servers can stall."""
         self._next_check = 0.0
 
     @abstractmethod

@@ -213,7 +213,7 @@ class CrashExaminer:
             self._shrinker.start_shrinking(culprit, command, url, report)
 
     def report_unproven_crash(self, counts: Counts | None, log: str | None, *, is_control: bool) -> None:
-        """Report a crash that does not tell the candidate from the control."""
+        """Report a crash that was not shown to occur on only one of the two servers."""
         if counts is not None and counts.candidate == counts.control:
             self._send(Untried("The hunt skipped some traces that crash or hang both servers."))
         elif log is not None and log not in self._known:
@@ -224,6 +224,6 @@ class CrashExaminer:
         return self._is_closed or self._is_over()
 
     def _limit_examination(self, least: float = _SECONDS_MIN) -> Callable[[], bool]:
-        """Return a function that tells when an examination must end, for which the search stands still."""
+        """Return a function that tells whether an examination is out of time. The search is paused meanwhile."""
         until = time.monotonic() + max(_SHARE * self._task.seconds, least)
         return lambda: self._has_ended() or time.monotonic() > until

@@ -73,7 +73,7 @@ class Bisection(NamedTuple):
 
     suspects: Sequence[Trace]
     need: Need | None = None
-    """What the search needs in which the server has crashed."""
+    """The kind of search during which the server crashed."""
     can_stall: bool = False
     """Whether the server has an API, so that a trace is also fatal if it stalls that API."""
 
@@ -218,7 +218,7 @@ def cut_after_fatal_step(trace: Trace, crashes: Callable[[Sequence[Trace]], bool
 def play_ignoring_differences(target: Target, traces: Sequence[Trace], need: Need | None = None) -> None:
     """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile.
 
-    The traces of a search that needs nothing run in lockstep, as they did there, although their endings have pauses.
+    With ``Need.NOTHING``, the traces run in lockstep as they did during the search, even if they contain pauses.
     """
 
     def play_once() -> Task[None]:

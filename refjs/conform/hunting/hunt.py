@@ -102,7 +102,7 @@ class Hunt:
     deviations: list[Deviation] = field(default_factory=list)
     """The findings so far."""
     passed: set[str] = field(default_factory=set)
-    """The details whose differences the searches looked past."""
+    """The fields and statuses that the searches ignored because they differed so often."""
     differences: list[TraceDeviation] = field(default_factory=list)
     """Every confirmed difference in a trace, before known bugs are recognised and the others are grouped."""
     played: int = 0

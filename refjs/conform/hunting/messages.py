@@ -62,9 +62,9 @@ class Fatal(NamedTuple):
     trace: Trace | None
     log: str = ""
     suspects: Sequence[Trace] = ()
-    """The traces that were running, if ``trace`` is None."""
+    """The traces that were running at the time of the crash. They are listed only if the cause is unknown."""
     counts: Counts | None = None
-    """The plays on both servers. In a probable fix, it is the control that has crashed."""
+    """How often each server crashed when the trace was repeated. If the control crashed, this is a probable fix."""
 
 
 class Stopped(NamedTuple):
@@ -79,18 +79,18 @@ class Untried(NamedTuple):
 
     text: str
     is_doubt: bool = False
-    """Whether the hunt cannot pass because of this."""
+    """Whether this omission makes the hunt inconclusive."""
 
 
 class Progress(NamedTuple):
-    """A message with which a search without timers tells the others what it has learned."""
+    """A status update from a search of traces without timers to the other searches."""
 
     is_examining: bool = False
-    """Whether it has a crash or many bugs to shrink. Another search would meet them too, at a higher cost."""
+    """Whether the sender is shrinking a crash or many bugs. A slower search would only find the same ones."""
     passed: frozenset[str] = frozenset()
-    """The details that it has begun to look past since its last message."""
+    """The fields and statuses that the sender has started to ignore since its last update."""
     differing: frozenset[str] = frozenset()
-    """The names of the cases that have differed since then. In a slower environment, they would show the same bug."""
+    """The cases that have differed since the last update. A slower environment would show the same bug."""
 
 
 class Done(NamedTuple):
@@ -112,11 +112,11 @@ class Done(NamedTuple):
     examined: int = 0
     abandoned: int = 0
     passed: frozenset[str] = frozenset()
-    """The details whose differences the search looked past."""
+    """The fields and statuses that the search ignored because they differed so often."""
     cpu_seconds: float = 0.0
     """The CPU time that the search process has used. The servers under test are not included."""
 
 
 Message = Caught | Deviation | Fatal | Trace | Stopped | Untried | Progress | Done | InternalError
-"""A bare trace is one that crashes both servers."""
+"""A ``Trace`` that is sent on its own crashes both servers."""
 News = TraceDeviation | Trace | Progress

@@ -12,7 +12,7 @@ from refjs.conform.hunting.messages import Search
 _HEAD_START: Final = 10.0
 """The CPU seconds that do not count towards a search's share. It needs several to start its first batch."""
 _CALM: Final = 0.03
-"""The fraction of the time for which the search without timers must have examined no bug, before the others start."""
+"""Slow searches start after the search without timers has had no bug to examine for this fraction of the budget."""
 _WAIT_SECONDS_MAX: Final = 600.0
 """The time after which a search no longer gives way. A new server has more simple bugs than a hunt can shrink."""
 _SAMPLE_SECONDS: Final = 1.0
@@ -31,7 +31,7 @@ def measure_cpu_seconds() -> float:
 
 @final
 class Pacer:
-    """Holds a search back while it gives way, and while it has used more than its share of the CPU time since then."""
+    """Pauses a slow search while simpler bugs are examined, or while it has exceeded its share of the CPU time."""
 
     def __init__(
         self,

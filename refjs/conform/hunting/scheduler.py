@@ -42,7 +42,7 @@ class Batch(NamedTuple):
     is_separate: bool = False
     """Whether the task receives the candidate's and then the control's difference from refjs, for each trace."""
     needs_control: Callable[[TraceDeviation], bool] | None = None
-    """If it is set, the control plays a trace only if this accepts the candidate's difference from refjs."""
+    """An optional filter on the candidate's difference from refjs. The control plays only the traces that it keeps."""
 
 
 Contrast = Callable[[TraceDeviation | None, TraceDeviation | None], TraceDeviation | None]
@@ -118,7 +118,7 @@ class _Play(NamedTuple):
     speed: int
     on_control: bool
     task: int
-    """The number of the task that has requested the play."""
+    """The sequence number of the task that this play belongs to. Plays of earlier tasks run first."""
 
 
 class _Outcome(NamedTuple):

@@ -56,7 +56,7 @@ _DEGRADED_RESERVE: Final = 0.4
 """The fraction of that search's time in which it only confirms differences. Each needs seven more rounds."""
 _TIMED_AT_FIRST: Final = 64
 """The number of timed traces that start together. A random trace waits for much longer than a generated case."""
-_GAVE_WAY: Final = "The slower kinds of trace waited while simpler bugs were shrunk. Fix those, or raise --budget."
+_GAVE_WAY: Final = "Simpler bugs left no time for some of the slower traces. Fix those bugs, or raise --budget."
 _YOUNG_OBJECTS: Final = 50_000
 """The garbage collector's first threshold. A play creates thousands of objects, and most of them die with it."""
 
@@ -112,7 +112,7 @@ class Searcher:
         self._control: OwnedServer | None = None
         self._is_examining = False
         self._shared: set[str] = set()
-        """The passed details that the other searches know."""
+        """The ignored fields and statuses that the other searches already know about."""
         self._avoided: set[str] = set()
         self._pacer = Pacer(task)
 

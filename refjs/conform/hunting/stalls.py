@@ -17,7 +17,7 @@ from refjs.conform.traces.trace import Request, Trace
 from refjs.core.types.units import SECOND, Nanos
 
 STALLED: Final = f"{HUNG} its JetStream API no longer responds."
-"""The text that stands for the log of such a server."""
+"""The text that a report shows instead of a crash log for a stalled server."""
 BUSY_TIMEOUT: Final = 10 * SECOND
 IDLE_TIMEOUT: Final = 2 * SECOND
 """The timeout for a server that has nothing else to do. The examination of a stall waits for it many times."""
@@ -33,13 +33,13 @@ class StalledError(TargetError):
 
 
 def has_api_response(trace: Trace, recording: Recording) -> bool:
-    """Return whether a play has got a response to a request of the API."""
+    """Return whether the server responded to any JetStream API request of the trace."""
     asked = (step for step in trace.steps if isinstance(step, Request) and is_answered_immediately(step.subject))
     return any(recording.lanes.get(step.lane) for step in asked)
 
 
 def has_api(url: str) -> bool:
-    """Return whether an idle server responds to its API. One that never does has not stalled."""
+    """Return whether an idle server answers JetStream API requests. A server without JetStream cannot stall."""
     try:
         require_api_responsive(url, IDLE_TIMEOUT)
     except StalledError:

@@ -31,7 +31,7 @@ _SETUP_BATCH: Final = 40
 _REAL_TIME_MAX: Final = 9_000
 """The longest trace, in ms, that is played on its schedule. All traces of a batch wait for the slowest one."""
 _REMEMBERED: Final = 500
-"""The number of traces whose expected replies are kept. Fewer than this start while one is played."""
+"""The number of traces whose expected replies are cached. An entry must last until the control plays its trace."""
 _CREATES_STREAM: Final = "$JS.API.STREAM.CREATE."
 
 

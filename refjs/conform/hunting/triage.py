@@ -42,9 +42,9 @@ from refjs.search.shrinking import Pace
 
 _SHRINKING: Final = 40
 _SHRINKING_IF_SLOW: Final = 8
-"""The maximum number of traces to shrink at once. A round mostly waits, but only few slow plays have room."""
+"""The maximum number of traces to shrink at once. It is lower for slow traces, of which only a few can run at once."""
 _BACKLOG: Final = 5
-"""A search has time for fewer shrinks than this beside its new traces."""
+"""The number of concurrent shrinks at which a search has no time left for new traces."""
 _TURNS: Final = 2
 """The maximum number of times that a test case is played.
 
@@ -114,7 +114,7 @@ class Triage:
         self._shrinking: dict[Signature, _Group] = {}
         self._undecided: list[tuple[Case, Trace]] = []
         self.differing: list[str] = []
-        """The names of the cases that have differed in more than passed details."""
+        """The names of the cases that had a difference other than the common ones."""
         self.dropped = Counter[Dropped]()
         self.examined = self.random = 0
         """The number of cases whose first play has ended, and the number of random ones among them."""

@@ -63,7 +63,7 @@ _TIMEOUT: Final = 5 * SECOND
 TIMEOUTS: Final = 2
 """The number of timeouts after which a trace shortens its waits, so that a hung server cannot stall it for minutes."""
 _MISSES_MAX: Final = 5
-"""A trace with ``checks`` that is allowed no timeout ends after this many missing responses in a row."""
+"""If ``checks`` is set and ``timeouts`` is 0, a play ends after this many consecutive missing responses."""
 _PATIENCE: Final = 200 * MILLISECOND
 """How long a case with restarts waits for a response to a publish, pull request or ack. There may be no response.
 

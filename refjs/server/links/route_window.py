@@ -66,7 +66,7 @@ class RouteWindow:
         return self.count_unread_bytes() > _WINDOW
 
     def find_awaited_ping(self) -> Ping:
-        """Return the PING whose answer confirms all but half a window of the messages so far. The window is full.
+        """Return the PING whose answer leaves at most half a window unread. Call this only if the window is full.
 
         Later messages do not prolong a wait for this PING, so a busy route starves no publisher.
         """
