@@ -14,4 +14,4 @@
 docs/internals/README.md describes the layers. A package may import only from packages in lower layers.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>refjs</groupId>
   <artifactId>refjs-test</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <description>Gives each test its own JetStream test server</description>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>

@@ -270,7 +270,7 @@ def test_cli_prints_help_versions_and_one_line_errors() -> None:
     assert (help_text.returncode, help_text.stderr) == (0, "")
     assert "refjs serve -js -p 4222" in help_text.stdout
     release, core = refjs("--version").stdout.splitlines()
-    assert (release, core.partition(":")[0]) == ("refjs 0.6.0 (behaves as nats-server v2.15.4)", f"core {CORE}")
+    assert (release, core.partition(":")[0]) == ("refjs 0.7.0 (behaves as nats-server v2.15.4)", f"core {CORE}")
     assert ("REFJS_CORE=compiled pip install" in core) == (CORE == "interpreted")
     wrong = refjs("nonsense")
     assert (wrong.returncode, wrong.stderr.count("\n")) == (2, 1)
