@@ -14,7 +14,14 @@ from refjs.support.processes.ports import reserve_port
 from refjs.testing.peer import RefjsServer
 from tests.support import missing_tools
 
-COMMITS: Final = {"0.1.0": "786e1ac", "0.2.0": "a6a6966", "0.3.0": "88b50a7", "0.4.0": "a5575ba8", "0.5.0": "2eb23d4f"}
+COMMITS: Final = {
+    "0.1.0": "786e1ac",
+    "0.2.0": "a6a6966",
+    "0.3.0": "88b50a7",
+    "0.4.0": "a5575ba8",
+    "0.5.0": "2eb23d4f",
+    "0.6.0": "9b1070cc",
+}
 PREVIOUS: Final = list(COMMITS)[-1]
 _ROOT: Final = Path(__file__).parents[2]
 

@@ -16,7 +16,7 @@ from typing import Final
 from refjs.core.storage.cipher import WrongKey
 from refjs.core.storage.disk import Disk
 
-FORMAT: Final = 11
+FORMAT: Final = 12
 """A release raises the format by at most one (docs/internals/contributing.md)."""
 MARKERS: Final = "meta~format.d/"
 CONVERTING: Final = f"{MARKERS}converting"

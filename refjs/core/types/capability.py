@@ -46,6 +46,8 @@ class Capability(Enum):
     """The log entries of rule set 10."""
     STORE_FORMAT_11 = "store-format-11"
     """The log entries of rule set 11, and the metadata entry that records a rule set."""
+    STORE_FORMAT_12 = "store-format-12"
+    """The log entries of rule set 12, and the route frames of 0.7.0."""
 
 
 type Capabilities = frozenset[Capability]
@@ -53,5 +55,5 @@ type Capabilities = frozenset[Capability]
 ALL_CAPABILITIES: Final[Capabilities] = frozenset(Capability)
 """The capabilities of this version of refjs."""
 
-REQUIRED_CAPABILITIES: Final[Capabilities] = ALL_CAPABILITIES - {Capability.STORE_FORMAT_11}
+REQUIRED_CAPABILITIES: Final[Capabilities] = ALL_CAPABILITIES - {Capability.STORE_FORMAT_11, Capability.STORE_FORMAT_12}
 """The capabilities that this version uses without asking. A server that lacks one of them cannot join the cluster."""

@@ -39,11 +39,16 @@ A copied message has its origin's time, and a mirror remembers the sequences tha
 reused sequence (STR-SRC-015).
 A counter remembers the loss of its latest total (STR-CTR-006).
 """
+RULES_12: Final = 12
+"""The log entries and route frames of 0.7.0."""
 
 REQUIRED_RULES: Final = RULES_10
 """The rule set that every server of a cluster can follow. An entry above it needs ``ClusterView.rules``."""
-LATEST_RULES: Final = RULES_11
-_RULE_SET_CAPABILITIES: Final[dict[RuleSet, Capability]] = {RULES_11: Capability.STORE_FORMAT_11}
+LATEST_RULES: Final = RULES_12
+_RULE_SET_CAPABILITIES: Final[dict[RuleSet, Capability]] = {
+    RULES_11: Capability.STORE_FORMAT_11,
+    RULES_12: Capability.STORE_FORMAT_12,
+}
 
 
 def can_follow_rules(capabilities: Capabilities, rules: RuleSet) -> bool:

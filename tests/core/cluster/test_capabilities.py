@@ -14,7 +14,7 @@ from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.metadata_entries import MetaEntry
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities, Capability
-from refjs.core.types.rule_set import RULES_10, RULES_11
+from refjs.core.types.rule_set import LATEST_RULES, RULES_10, RULES_11, RULES_12
 from refjs.core.types.units import SECOND, ServerId
 from refjs.core.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
@@ -52,6 +52,13 @@ def test_a_server_of_0_5_0_is_refused_only_by_a_cluster_that_has_adopted_rule_se
     assert incompatibility_reason(OURS, theirs, RULES_11).endswith('upgrade it to the version of "a"')
 
 
+def test_a_server_of_0_6_0_is_refused_only_by_a_cluster_that_has_adopted_rule_set_12() -> None:
+    """Such a server has every capability but the last."""
+    theirs = _hello(refjs_capabilities=[each.value for each in ALL_CAPABILITIES - {Capability.STORE_FORMAT_12}])
+    assert incompatibility_reason(OURS, theirs, RULES_11) == ""
+    assert incompatibility_reason(OURS, theirs, RULES_12).endswith('upgrade it to the version of "a"')
+
+
 def _list_rule_sets(net: ClusterNet) -> list[int]:
     return [node.rules for node in net.nodes.values()]
 
@@ -87,7 +94,7 @@ def test_the_rule_set_rises_only_after_every_member_has_announced_it() -> None:
     net.names.append("n3")
     net.start_server_with_routes("n3")
     net.run(5 * SECOND)
-    assert _list_rule_sets(net) == [RULES_11] * 3
+    assert _list_rule_sets(net) == [LATEST_RULES] * 3
 
 
 def test_a_member_of_an_older_version_keeps_the_cluster_at_rule_set_10() -> None:
@@ -97,14 +104,14 @@ def test_a_member_of_an_older_version_keeps_the_cluster_at_rule_set_10() -> None
     assert _list_rule_sets(net) == [RULES_10] * 3
     _announce(net, "n3", ALL_CAPABILITIES)
     net.run(2 * SECOND)
-    assert _list_rule_sets(net) == [RULES_11] * 3
+    assert _list_rule_sets(net) == [LATEST_RULES] * 3
 
 
 @pytest.mark.parametrize("compact_entries", [10_000, 3], ids=["log", "snapshot"])
 def test_a_restarted_server_has_the_rule_set_before_it_reaches_another_server(compact_entries: int) -> None:
     """The rule set is read from the metadata log or its snapshot. A server without a store gets it from the leader."""
     net = cluster(compact_entries=compact_entries, retain_entries=0)
-    assert net.nodes[net.leader()].rules == RULES_11
+    assert net.nodes[net.leader()].rules == LATEST_RULES
     for number in range(8):
         net.connect("n1").api(f"STREAM.CREATE.S{number}", {"name": f"S{number}"})
     wiped = net.followers()[0]
@@ -115,7 +122,7 @@ def test_a_restarted_server_has_the_rule_set_before_it_reaches_another_server(co
     for name in net.names:
         net.kill(name)
     net.start(wiped)
-    assert _list_rule_sets(net) == [RULES_11]
+    assert _list_rule_sets(net) == [LATEST_RULES]
 
 
 def test_the_kinds_of_log_entry_are_those_of_the_current_store_format() -> None:

@@ -274,7 +274,8 @@ def test_a_server_of_0_5_0_is_refused_after_the_last_member_is_upgraded(tmp_path
         cluster.stop("n3")
         shutil.rmtree(cluster.servers["n3"].store_dir)
         cluster.start("n3", old)
-        assert all(each.wait_for_log("cannot follow the rules of store format 11") for each in cluster.servers.values())
+        refusal = f"cannot follow the rules of store format {FORMAT}"
+        assert all(each.wait_for_log(refusal) for each in cluster.servers.values())
         assert "Route connection created" not in cluster.servers["n3"].log
         assert not _TROUBLE.search(cluster.log), cluster.log
 
