@@ -134,15 +134,6 @@ def _idle_memory(setting: Setting) -> float:
         return _resident(server.pid) / _MEBIBYTE
 
 
-def _accepts(port: int) -> bool:
-    try:
-        socket.create_connection(("127.0.0.1", port), timeout=5).close()
-    except OSError:
-        time.sleep(0.001)
-        return False
-    return True
-
-
 def _says_info(port: int) -> bool:
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=5) as connection:
@@ -217,7 +208,6 @@ def _resident(pid: int) -> int:
 
 
 CASES: Final = (
-    Case("start until the port is open", "ms", _start_up(_accepts)),
     Case("start until a client has INFO", "ms", _start_up(_says_info)),
     Case("... `import asyncio, uvloop` alone, to compare", "ms", _bare_python_start),
     Case("... and 1,000,000 messages on disk are served", "ms", _recovery),

@@ -429,10 +429,7 @@ class ServerOptions:
     js: JetStreamConfig = field(default_factory=JetStreamConfig)
 
     def addresses(self) -> Iterator[tuple[str, int]]:
-        """Yield the host and port of every listener.
-
-        The client listener comes last, so that all other ports are open by the time a client can connect.
-        """
+        """Yield the host and port of every listener."""
         yield from self.monitor.addresses(self.host)
         for other in (self.leafnodes, self.cluster, self.websocket):
             if other is not None and other.port:

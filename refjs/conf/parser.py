@@ -10,6 +10,7 @@ import math
 import os
 import re
 from collections.abc import Mapping
+from json import detect_encoding
 from typing import Final, NamedTuple, final
 
 from refjs.conf.lexer import tokenize
@@ -78,7 +79,7 @@ def _parse_file(path: str, environment: Mapping[str, str], outer: _Outer) -> dic
     if len(outer.files) >= _DEPTH_MAX:
         raise ConfigError(f"includes are nested more than {_DEPTH_MAX} levels deep")
     try:
-        with open(path, "rb") as file:  # noqa: PTH123 - importing pathlib would delay opening the ports
+        with open(path, "rb") as file:  # noqa: PTH123 - Path alters the text
             data = file.read(outer.budget.size + 1)
     except IsADirectoryError:
         raise ConfigError(f"read {path}: is a directory") from None
@@ -100,8 +101,6 @@ def encoding_hint(data: bytes, path: str) -> str:
     Return an empty string if the file's encoding looks normal. Without the hint, the user would see a syntax error that
     does not mention the file's encoding.
     """
-    from json import detect_encoding  # noqa: PLC0415 - a server opens its ports before it loads this library
-
     encoding = detect_encoding(data)
     if encoding == "utf-8-sig":
         return f"\n{path} starts with a byte-order mark, which corrupts the first key: save it as UTF-8 without one"

@@ -33,7 +33,7 @@ from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.log_line import Level
 from refjs.core.types.time_text import format_duration, format_time
 from refjs.core.types.units import SECOND, Nanos
-from refjs.server.listen import ListenError, Sockets, StartError, advertised_addresses, listen, split_address
+from refjs.server.listen import ListenError, StartError, advertised_addresses, bind, split_address
 from refjs.server.log.logs import Log
 from refjs.server.server import Server
 from refjs.support.release_names import choose_tested_release
@@ -69,7 +69,7 @@ async def _await_despite_cancellation(work: Coroutine[Any, Any, None]) -> None:
 class Hub:
     """Hands out test servers. ``root`` is the test server that listens on the ports in ``options``."""
 
-    def __init__(self, options: ServerOptions, log: Log, token: str = "", sockets: Sockets | None = None) -> None:
+    def __init__(self, options: ServerOptions, log: Log, token: str = "") -> None:
         self.options = options
         self.log = log
         self.host = split_address(options.client_advertise or advertised_addresses(options.host, 0)[0], 0)[0]
@@ -81,7 +81,7 @@ class Hub:
         self.root.imitate(choose_tested_release(options.release))
         self.sandboxes = {ROOT: self.root}
         [member] = self.root.members
-        self.server = member.server = Server(options, log, sockets, member)
+        self.server = member.server = Server(options, log, member)
         self._silent_log = Log(os.devnull)
         """The log of the other test servers, whose startup lines would drown everything else."""
         self.ports = deque[int]()
@@ -153,7 +153,7 @@ class Hub:
                 port = first_port if first_port and member is sandbox.members[0] else self._find_free_port(base.host)
                 monitor = MonitorConfig(host=base.monitor.host, port=self._find_free_port(base.host, but=port))
                 own = replace(options, name=member.name, port=port, monitor=monitor)
-                member.server = Server(own, self._silent_log, None, member)
+                member.server = Server(own, self._silent_log, member)
                 await _await_despite_cancellation(member.server.start())
                 member.server.failure.add_done_callback(
                     lambda failure: self._log_exception(sandbox.id, failure.exception())
@@ -174,7 +174,7 @@ class Hub:
         for _ in range(len(self.ports)):
             self.ports.rotate(-1)
             if self.ports[-1] != but:
-                with suppress(ListenError), listen(host, self.ports[-1]):
+                with suppress(ListenError), bind(host, self.ports[-1]):
                     return self.ports[-1]
         if self.ports:
             raise StartError("all ports of --testing_ports are in use, and each server needs two")

@@ -22,7 +22,6 @@ from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands import running
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
-from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 
 _LOOPBACK: Final = "127.0.0.1"
@@ -53,7 +52,7 @@ def serve(options: ServerOptions, flags: Values) -> int:
 
     async def main(log: Log) -> int:
         gc.set_threshold(*_COLLECTIONS)
-        hub = Hub(options, log, token, Sockets(options.addresses()))
+        hub = Hub(options, log, token)
         hub.ports += ports
         hub.idle_timeout = _IDLE_TIMEOUT
         if flags.is_any_enabled("testing_child"):

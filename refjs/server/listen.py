@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Iterable
-from contextlib import suppress
-from typing import Final, final
+from typing import Final
 
 from refjs.conf.ports import RANDOM_PORT
 
@@ -29,60 +27,23 @@ class ListenError(Exception):
     """A listening socket could not be opened. The message gives the address and the reason, as in nats-server."""
 
 
-@final
-class Sockets:
-    """Listening sockets that are opened early, before the rest of the server is imported."""
+def bind(host: str, port: int) -> socket.socket:
+    """Return a bound socket, which refuses connections until it listens (CFG-CLI-015).
 
-    def __init__(self, addresses: Iterable[tuple[str, int]] = ()) -> None:
-        """Open a listening socket on each of ``addresses`` in order, stopping at the first address that fails.
-
-        An address that cannot be bound raises an error only later, when ``get_listening_socket`` is called for that
-        address.
-        """
-        self._open: list[tuple[tuple[str, int], socket.socket]] = []
-        with suppress(ListenError):
-            for address in addresses:
-                self._open.append((address, listen(*address)))
-
-    def get_listening_socket(self, host: str, port: int) -> socket.socket:
-        """Return the listening socket that was opened in advance for an address, or open a new socket.
-
-        ``get_listening_socket`` never returns the same socket twice. Raise ``ListenError`` if the address cannot be
-        bound.
-        """
-        for index, (address, _) in enumerate(self._open):
-            if address == (host, port):
-                return self._open.pop(index)[1]
-        return listen(host, port)
-
-    def close(self) -> None:
-        """Close the listening sockets that were opened in advance but never used."""
-        while self._open:
-            self._open.pop()[1].close()
-
-
-def listen(host: str, port: int) -> socket.socket:
-    """Return a listening socket. Port -1 picks a free port, and ``0.0.0.0`` includes IPv6 if it is available.
-
-    Accepted connections inherit TCP_NODELAY from the listener, because asyncio does not set that option on them.
+    Port -1 picks a free port, and ``0.0.0.0`` includes IPv6 if it is available. Accepted connections inherit
+    TCP_NODELAY from the listener, because asyncio does not set that option on them.
     """
-    listener = _open_listener(host, port)
-    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return listener
-
-
-def _open_listener(host: str, port: int) -> socket.socket:
     wanted = 0 if port == RANDOM_PORT else port
     if not 0 <= wanted <= _PORT_MAX:
         raise ListenError(f"listen tcp: address {wanted}: invalid port")
     try:
         if host in _ANY:
-            return _listen_on_all_interfaces(wanted)
+            return _bind_address(socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET, ("", wanted))
         # Passing an ASCII host as bytes avoids loading the IDNA codec.
         # If a name such as localhost has several addresses, prefer the IPv4 address, because clients expect it.
         found = socket.getaddrinfo(host.encode() if host.isascii() else host, wanted, type=socket.SOCK_STREAM)
         family, _, _, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
-        return socket.create_server(address, family=family, backlog=BACKLOG)
+        return _bind_address(family, address)
     except (socket.gaierror, ValueError) as error:
         raise ListenError(f"listen tcp: lookup {host}: no such host") from error
     except OSError as error:
@@ -90,10 +51,32 @@ def _open_listener(host: str, port: int) -> socket.socket:
         raise ListenError(f"listen tcp {at(host, wanted)}: bind: {reason}") from error
 
 
-def _listen_on_all_interfaces(port: int) -> socket.socket:
-    if socket.has_dualstack_ipv6():
-        return socket.create_server(("", port), family=socket.AF_INET6, backlog=BACKLOG, dualstack_ipv6=True)
-    return socket.create_server(("", port), backlog=BACKLOG)
+def _bind_address(family: socket.AddressFamily, address: tuple[object, ...]) -> socket.socket:
+    listener = socket.socket(family)
+    try:
+        if os.name == "posix":  # On Windows, this option would let two servers share a port.
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        listener.bind(address)
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+def open_port(listener: socket.socket) -> socket.socket:
+    """Make a bound socket listen, and return it. Raise ``StartError`` if another server has opened the port meanwhile.
+
+    uvloop would only log that error, and leave the server running without the listener.
+    """
+    try:
+        listener.listen(BACKLOG)
+    except OSError as error:
+        where, reason = at(*listener.getsockname()[:2]), os.strerror(error.errno or 0).lower()
+        raise StartError(f'Error listening on port: {where}, "listen tcp {where}: listen: {reason}"') from error
+    return listener
 
 
 def bound_port(listener: socket.socket) -> int:

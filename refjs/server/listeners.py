@@ -20,12 +20,13 @@ from refjs.server.handshake_rate import HandshakeRate, Rejected
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
-    Sockets,
     StartError,
     addresses,
     advertised_addresses,
     at,
+    bind,
     bound_port,
+    open_port,
     split_address,
 )
 from refjs.server.log.logs import Log
@@ -40,13 +41,13 @@ _EVERYBODY_FIRST: Final = 'Clients that are not using "TLS Handshake First" opti
 class ClientListener:
     """The TCP listener for clients, with or without TLS."""
 
-    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails."""
         self._current = current
         options = current.options
         self._rate = HandshakeRate()
         try:
-            self._socket = sockets.get_listening_socket(options.host, options.port)
+            self._socket = bind(options.host, options.port)
         except ListenError as error:
             where = at(options.host, 0 if options.port == RANDOM_PORT else options.port)
             raise StartError(f'Error listening on port: {where}, "{error}"') from error
@@ -82,7 +83,9 @@ class ClientListener:
                 return Rejected(client)
             return tls_layer.TlsLayer(client, tls, self._tls_start_mode(tls.config))
 
-        self._server = await asyncio.get_running_loop().create_server(accept, sock=self._socket, backlog=BACKLOG)
+        self._server = await asyncio.get_running_loop().create_server(
+            accept, sock=open_port(self._socket), backlog=BACKLOG
+        )
         log.write_info(f"Listening for client connections on {at(self._options.host, self.port)}")
         if (tls := self._current.tls.clients) is not None:
             needed = "available" if self._options.allow_non_tls else "required"
@@ -118,12 +121,12 @@ class ClientListener:
 class Listeners:
     """The TCP listener and the optional WebSocket listener for clients."""
 
-    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig) -> None:
         """Bind the sockets. Raise ``StartError`` if a socket cannot be bound."""
-        self.client = ClientListener(current, sockets)
+        self.client = ClientListener(current)
         wanted = current.options.websocket
         try:
-            self.websocket = WebSocketListener(current, sockets) if wanted is not None and wanted.port else None
+            self.websocket = WebSocketListener(current) if wanted is not None and wanted.port else None
         except StartError:
             self.client.close()
             raise

@@ -7,7 +7,7 @@ import ssl
 from typing import Any, final
 
 from refjs.server.current_config import CurrentConfig
-from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port
+from refjs.server.listen import BACKLOG, ListenError, StartError, addresses, at, bind, bound_port, open_port
 from refjs.server.log.logs import Log
 from refjs.server.monitor import Monitor
 lazy from refjs.server import monitor_http
@@ -38,16 +38,14 @@ class MonitorListener:
         self._writers: set[asyncio.StreamWriter] = set()
         self.port = 0
 
-    async def start_listening(
-        self, monitor: Monitor, log: Log, sockets: Sockets, mount: monitor_http.Mount | None
-    ) -> None:
+    async def start_listening(self, monitor: Monitor, log: Log, mount: monitor_http.Mount | None) -> None:
         """Start accepting monitoring connections."""
         ports = self._current.options.monitor
         if ports.port and ports.tls_port:
             both = f"can't specify both HTTP ({ports.port}) and HTTPs ({ports.tls_port}) ports"
             raise StartError(f"Can't start monitoring: {both}")
         try:
-            listener = sockets.get_listening_socket(self._host, self._wanted)
+            listener = bind(self._host, self._wanted)
         except ListenError as error:
             raise StartError(f"Can't start monitoring: can't listen to the monitor port: {error}") from error
         self.port = bound_port(listener)
@@ -61,7 +59,7 @@ class MonitorListener:
         if ports.tls_port:
             context = _CurrentContext(ssl.PROTOCOL_TLS_SERVER)
             context.current = self._current
-        self._server = await asyncio.start_server(serve, sock=listener, ssl=context, backlog=BACKLOG)
+        self._server = await asyncio.start_server(serve, sock=open_port(listener), ssl=context, backlog=BACKLOG)
         log.write_info(f"Starting {self._scheme} monitor on {at(self._host, self.port)}")
 
     def urls(self) -> list[str]:

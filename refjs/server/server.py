@@ -38,7 +38,7 @@ from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_fi
 from refjs.server.facts import config_for_monitoring
 from refjs.server.greeting import jetstream_startup_log_lines, startup_notices
 from refjs.server.links.leafnodes import LeafNodes
-from refjs.server.listen import Sockets, StartError, addresses
+from refjs.server.listen import StartError, addresses
 from refjs.server.listeners import Listeners
 from refjs.server.log.logs import Log
 from refjs.server.machine.capacity import measure_default_limits
@@ -113,12 +113,8 @@ class Server:
     The future ``failure`` receives an exception after an internal error or a disk failure.
     """
 
-    def __init__(
-        self, options: ServerOptions, log: Log, sockets: Sockets | None = None, harness: Harness | None = None
-    ) -> None:
-        """Create a server that listens on ``sockets``. If no sockets are given, ``start`` opens new sockets."""
+    def __init__(self, options: ServerOptions, log: Log, harness: Harness | None = None) -> None:
         self._config = CurrentConfig(options, log)
-        self._sockets = sockets
         self._harness = harness
         self.log = log
         self._keys = _create_server_identity(options)
@@ -153,9 +149,6 @@ class Server:
         """Start the broker and open all configured listeners. Raise ``StartError`` on failure."""
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         asyncio.get_running_loop().set_exception_handler(self._on_uncaught_exception)
-        if self._sockets is None:
-            self._sockets = Sockets(self.options.addresses())
-        sockets = self._sockets
         self._log_startup()
         if self.options.default_js_domains:
             self.log.write(Level.WARN, _TEMPORARY)
@@ -163,12 +156,12 @@ class Server:
         if self.options.jetstream and (self._harness is None or self._harness.uses_store):
             self._open_store()
         self._config.replace(self.options, load_listener_tls(self.options))
-        self._listeners = Listeners(self._config, sockets)
-        self._leafnodes = LeafNodes(self._config, sockets)
+        self._listeners = Listeners(self._config)
+        self._leafnodes = LeafNodes(self._config)
         self._gauges.remotes = self._leafnodes.remote_monitoring_views
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
-            self._routes = self._create_route_manager(self.options.cluster, sockets)
+            self._routes = self._create_route_manager(self.options.cluster)
         self._given = self._build_broker_options(self._listeners.advertised_endpoints(), security)
         machine, member = await retry_while_metadata_unreadable(
             self._create_broker_and_cluster_node, self._given, self._disk, self.log
@@ -190,15 +183,19 @@ class Server:
         self._node.reload, self._node.met = self._reread_config, self.met
         self._update_monitor_info(loaded=self._started)
         self._gauges.closed_listeners = self._listeners.names()
-        if self.options.monitor.port or self.options.monitor.tls_port:
-            await self._start_monitor(self._node, sockets)
-        if self._leafnodes is not None:
-            await self._leafnodes.start_accepting_and_dialing(self._node, self.log)
-        if self._routes is not None:
-            await self._routes.open(self._node)
-            await self._routes.wait_for_first_attempts()
-        await self._listeners.open(self._node, self.log)
+        await self._open_ports(self._node)
         self._gauges.closed_listeners = ()
+
+    async def _open_ports(self, node: EventLoop) -> None:
+        """Open the client port last, so that an open client port means that the server is ready (CFG-CLI-015)."""
+        if self.options.monitor.port or self.options.monitor.tls_port:
+            await self._start_monitor(node)
+        if self._leafnodes is not None:
+            await self._leafnodes.start_accepting_and_dialing(node, self.log)
+        if self._routes is not None:
+            await self._routes.open(node)
+            await self._routes.wait_for_first_attempts()
+        await self.listeners.open(node, self.log)
 
     @property
     def options(self) -> ServerOptions:
@@ -311,8 +308,6 @@ class Server:
         The clients are disconnected last. A client that sees its connection close can therefore rely on the data being
         durable and the store directory being unlocked (CFG-CLI-016).
         """
-        if self._sockets is not None:
-            self._sockets.close()
         if self._listeners is not None:
             self._listeners.close()
         if self._leafnodes is not None:
@@ -448,7 +443,7 @@ class Server:
         """Return this server's TCP and WebSocket addresses, which its peers should advertise to clients."""
         return ((), ()) if config.no_advertise or self._retired else self.listeners.connect_urls()
 
-    def _create_route_manager(self, config: ClusterConfig, sockets: Sockets) -> Routes:
+    def _create_route_manager(self, config: ClusterConfig) -> Routes:
         """Create the ``Routes`` object for the cluster, without accepting or opening any routes yet."""
         import secrets
 
@@ -472,7 +467,6 @@ class Server:
                 leafnode_urls=self._leafnodes.options_for_broker().urls if self._leafnodes is not None else (),
                 jetstream=self.options.jetstream,
             ),
-            sockets,
         )
         routes.announce = self._advertise_urls
         self._gauges.routes = routes.monitoring_views
@@ -579,15 +573,13 @@ class Server:
         js = self.options.js
         return encryption.ConfiguredKeys(js.cipher, js.key, js.prev_key) if js.key else NoKeys()
 
-    async def _start_monitor(self, node: EventLoop, sockets: Sockets) -> None:
+    async def _start_monitor(self, node: EventLoop) -> None:
         from refjs.server.monitor import Monitor
         from refjs.server.monitor_listener import MonitorListener
 
         self._monitor = MonitorListener(self._config)
         monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
-        await self._monitor.start_listening(
-            monitor, self.log, sockets, None if self._harness is None else self._harness.mount
-        )
+        await self._monitor.start_listening(monitor, self.log, None if self._harness is None else self._harness.mount)
 
     def _on_uncaught_exception(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an uncaught exception from the event loop.

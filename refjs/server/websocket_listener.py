@@ -18,12 +18,13 @@ from refjs.server.layers.transport import Upper
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
-    Sockets,
     StartError,
     addresses,
     advertised_addresses,
     at,
+    bind,
     bound_port,
+    open_port,
     split_address,
 )
 from refjs.server.log.logs import Log
@@ -52,12 +53,12 @@ def websocket_auth_config(options: ServerOptions) -> SecurityConfig | None:
 class WebSocketListener:
     """The WebSocket listener. The constructor binds the socket, but does not accept connections yet."""
 
-    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails."""
         self._current = current
         config = self._config
         try:
-            self._socket = sockets.get_listening_socket(config.host, config.port)
+            self._socket = bind(config.host, config.port)
         except ListenError as error:
             raise StartError(f"Unable to listen for websocket connections: {error}") from error
         self.port = bound_port(self._socket)
@@ -98,7 +99,9 @@ class WebSocketListener:
             tls = self._current.tls.websocket
             return layer if tls is None else tls_layer.TlsLayer(layer, tls, tls_layer.TlsStart.FIRST, http=True)
 
-        self._server = await asyncio.get_running_loop().create_server(accept, sock=self._socket, backlog=BACKLOG)
+        self._server = await asyncio.get_running_loop().create_server(
+            accept, sock=open_port(self._socket), backlog=BACKLOG
+        )
         log.write_info(f"Listening for websocket clients on {self._scheme}://{at(self._config.host, self.port)}")
         if self._config.tls is None:
             log.write(Level.WARN, _UNSAFE)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import json
 import os
 import stat
 from typing import Final
@@ -44,8 +45,6 @@ def read_text_file(path: str | os.PathLike[str], limit: int = DOCUMENT_MAX, *, e
 
     Pass ``errors="replace"`` if only ASCII is taken from the text, so that a comment may have any encoding.
     """
-    import json  # noqa: PLC0415 - a server opens its ports before it loads this library
-
     data = read_input_file(path, limit)
     try:
         return data.decode(json.detect_encoding(data), errors)

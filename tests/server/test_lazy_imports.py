@@ -1,4 +1,4 @@
-"""Lazy imports: the server loads little before its ports are open, and loads only the modules that it uses."""
+"""Lazy imports: the server loads only the modules that it uses."""
 
 from __future__ import annotations
 
@@ -53,7 +53,6 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.cli.main",
         "refjs.server.commands",
         "refjs.server.commands.command_line",
-        "refjs.server.commands.early_ports",
         "refjs.server.commands.flags",
         "refjs.server.commands.process",
         "refjs.server.layers",
@@ -70,8 +69,8 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
     }
 
 
-def test_ports_open_before_the_server_is_loaded() -> None:
-    """Opening the ports loads no event loop or broker. An idle server loads no stream, cluster or claims code."""
+def test_idle_server_loads_only_what_it_uses() -> None:
+    """An idle server loads no stream, cluster or claims code."""
     with subprocess.Popen(
         [*SERVE, "-a", "127.0.0.1", "-p", "-1"], stderr=subprocess.PIPE, text=True, env=ENVIRONMENT
     ) as server:
@@ -83,10 +82,6 @@ def test_ports_open_before_the_server_is_loaded() -> None:
         server.send_signal(signal.SIGTERM)
         server.stderr.read()
     loaded = imported("".join(lines))
-    before = loaded[: loaded.index("refjs.server.listen")]
-    assert [
-        name for name in before if name.startswith(("asyncio", "refjs.core.broker", "refjs.core.wire", "ssl"))
-    ] == []
     ours = [name for name in loaded if name.startswith("refjs")]
     assert len(ours) < IDLE_MODULES
     assert [
@@ -100,31 +95,6 @@ def test_ports_open_before_the_server_is_loaded() -> None:
         "refjs.core.account.claims.trust",
     )
     assert [name for name in ours if name.startswith(unused)] == []
-
-
-_AT_BIND: Final = """
-import os, sys
-
-def report(event, _arguments):
-    if event == "socket.bind":
-        print(*sys.modules, flush=True)
-        os._exit(0)
-
-sys.addaudithook(report)
-from refjs.cli.main import main
-main(["serve", *sys.argv[1:]])
-"""
-_SLOW_TO_LOAD: Final = {"asyncio", "dataclasses", "encodings.idna", "hashlib", "inspect", "json", "pathlib"}
-
-
-def test_ports_open_before_the_settings_are_loaded(tmp_path: Path) -> None:
-    """With a configuration file, the first port is bound before any slow module has been imported."""
-    config = tmp_path / "server.conf"
-    config.write_text('listen: "127.0.0.1:-1"\njetstream: true\naccounts { A { users: [{user: a, password: b}] } }\n')
-    command = [sys.executable, "-S", "-c", _AT_BIND, "-c", str(config)]
-    loaded = subprocess.run(command, capture_output=True, text=True, check=True, env=ENVIRONMENT).stdout.split()
-    assert "refjs.conf.parser" in loaded
-    assert {*_SLOW_TO_LOAD, "refjs.conf.options"} & set(loaded) == set()
 
 
 @pytest.mark.req("PRO-INF-002")

@@ -6,17 +6,18 @@ import socket
 
 import pytest
 
-from refjs.server.listen import ListenError, addresses, advertised_addresses, at, bound_port, listen
+from refjs.server.listen import ListenError, addresses, advertised_addresses, at, bind, bound_port
 from refjs.server.machine import interfaces
 
 
 @pytest.mark.req("CFG-CLI-005")
 def test_port_in_use_is_reported_with_its_address() -> None:
     """The error for a port that is in use includes the address."""
-    with listen("127.0.0.1", -1) as taken:
+    with bind("127.0.0.1", -1) as taken:
+        taken.listen()
         port = bound_port(taken)
         with pytest.raises(ListenError, match=rf"^listen tcp 127\.0\.0\.1:{port}: bind: address already in use$"):
-            listen("127.0.0.1", port)
+            bind("127.0.0.1", port)
 
 
 @pytest.mark.parametrize(
@@ -31,13 +32,14 @@ def test_port_in_use_is_reported_with_its_address() -> None:
 def test_invalid_listen_address_gets_nats_servers_error(host: str, port: int, text: str) -> None:
     """An address that cannot be listened on is rejected with nats-server's message."""
     with pytest.raises(ListenError) as refused:
-        listen(host, port)
+        bind(host, port)
     assert str(refused.value) == text
 
 
 def test_wildcard_listener_accepts_ipv4_and_ipv6() -> None:
     """A listener on all interfaces accepts IPv4 connections, and IPv6 connections if the machine has IPv6."""
-    with listen("0.0.0.0", -1) as listener:
+    with bind("0.0.0.0", -1) as listener:
+        listener.listen()
         port = bound_port(listener)
         reachable = addresses("0.0.0.0", port)
         assert reachable[0] == f"127.0.0.1:{port}"
@@ -63,7 +65,7 @@ def test_listener_on_a_host_name_prefers_ipv4(monkeypatch: pytest.MonkeyPatch) -
     ipv4 = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 0))
     ipv6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 0, 0, 0))
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [ipv6, ipv4])
-    with listen("localhost", -1) as listener:
+    with bind("localhost", -1) as listener:
         assert listener.getsockname()[0] == "127.0.0.1"
 
 

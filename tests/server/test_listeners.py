@@ -9,7 +9,7 @@ import pytest
 
 from refjs.conf.options import ServerOptions, WebSocketConfig
 from refjs.server.current_config import CurrentConfig
-from refjs.server.listen import Sockets, StartError, split_address
+from refjs.server.listen import StartError, split_address
 from refjs.server.listeners import Listeners
 from refjs.server.log.logs import Log
 from tests.support.serving import HOST, Serving
@@ -48,15 +48,14 @@ def test_listeners_accept_connections_on_their_reported_addresses(host: str) -> 
     """A listener is reachable at each local address that the ports file names, whatever its host."""
     if host == "::1" and not socket.has_dualstack_ipv6():
         pytest.skip("no IPv6 here")
-    listeners = _bind(ServerOptions(host=host, port=-1, websocket=WebSocketConfig(host=host, port=-1)))
-    try:
-        for urls in listeners.ports_file_urls().values():
+    with Serving(ServerOptions(host=host, port=-1, websocket=WebSocketConfig(host=host, port=-1))) as serving:
+        for urls in serving.server.ports().values():
             for url in urls:
                 address, _, port = url.partition("://")[2].rpartition(":")
                 if address.strip("[]") in ("localhost", "127.0.0.1", "::1"):
-                    socket.create_connection((address.strip("[]"), int(port)), 5).close()
-    finally:
-        listeners.close()
+                    with socket.create_connection((address.strip("[]"), int(port)), 5) as connection:
+                        connection.sendall(b"hello\r\n\r\n")
+                        assert connection.recv(1)
 
 
 @pytest.mark.req("CFG-WS-001")
@@ -94,4 +93,4 @@ def test_shutdown_closes_all_listeners_and_connections(loop: str) -> None:
 
 
 def _bind(options: ServerOptions) -> Listeners:
-    return Listeners(CurrentConfig(options, Log("")), Sockets())
+    return Listeners(CurrentConfig(options, Log("")))

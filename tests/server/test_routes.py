@@ -28,7 +28,6 @@ from refjs.server.current_config import CurrentConfig, ListenerTls
 from refjs.server.event_loop import EventLoop
 from refjs.server.links.route_connection import AcceptedRoute
 from refjs.server.links.routes import Routes
-from refjs.server.listen import Sockets
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
 
@@ -79,7 +78,7 @@ async def _open(log: Log, config: ClusterConfig, current: CurrentConfig | None =
     member = cluster.Node(options, ClusterOptions(me, [me], joins=True), disk=MemoryDisk(), now=clock.now(), seed=1)
     current = current or CurrentConfig(ServerOptions(cluster=config), log)
     node = EventLoop(member, clock=clock, log=log, disk=None, on_failure=_fail, settings=current.clients)
-    routes = Routes(current, Hello("IDA", "a", "C"), Sockets())
+    routes = Routes(current, Hello("IDA", "a", "C"))
     node.cluster, node.peers = member, routes
     await routes.open(node)
     yield routes

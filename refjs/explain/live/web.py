@@ -26,7 +26,7 @@ from refjs.control.operations import PAGE_PATH
 from refjs.diagnosis.answer import Question
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.page_source import PageSource
-from refjs.server.listen import ListenError, listen
+from refjs.server.listen import ListenError, StartError, bind, open_port
 from refjs.server.monitor import Reply
 from refjs.server.monitor_http import serve_connection
 
@@ -38,8 +38,8 @@ _REDIRECT: Final = Reply(HTTPStatus.FOUND, "text/plain", b"", shared=False, loca
 def serve_page(source: PageSource, port: int, question: Question) -> NoReturn:
     """Print the page's address, which selects ``question``, and serve the page until the process is interrupted."""
     try:
-        listener = listen(_HOST, port)
-    except ListenError as error:
+        listener = open_port(bind(_HOST, port))
+    except (ListenError, StartError) as error:
         raise TargetError(f"The page cannot be served: {error}. Pass another port to --web.") from None
     api = _ReadOnlyApi()
     threading.Thread(target=lambda: asyncio.run(_serve_http(api, listener)), daemon=True).start()

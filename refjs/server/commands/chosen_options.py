@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.conf.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.conf.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
-from refjs.conf.values import ConfigError, Value
+from refjs.conf.values import ConfigError
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.server.commands.flags import Values
@@ -22,14 +22,14 @@ _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
 _NO_KEY: Final = "TLS Server private key must be present and valid"
 
 
-def options_from_file_and_flags(flags: Values, path: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:
+def options_from_file_and_flags(flags: Values, path: str = "") -> ServerOptions:
     """Read the configuration file, then override its settings with the command-line flags.
 
-    ``path`` defaults to the configuration file that was given with ``-c``. ``parsed`` is the content of that file, if
-    the caller has already parsed it. Raise ``ConfigError`` if the configuration is invalid.
+    ``path`` defaults to the configuration file that was given with ``-c``. Raise ``ConfigError`` if the
+    configuration is invalid.
     """
     path = path or flags.texts.get("config", "")
-    base = top.parse_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions()
+    base = top.parse_config(path, flags.texts.get("store_dir", "")) if path else ServerOptions()
     return check_support(apply_flags(flags, base), _choose_tolerance(flags))
 
 

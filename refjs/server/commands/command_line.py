@@ -11,12 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, final
 from refjs.server.commands.flags import BadFlag, Values, read_flags
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from refjs.conf.options import ServerOptions
-    from refjs.conf.values import Value
-
-    type Prepare = Callable[[Values], dict[str, Value] | None]
 
 
 @final
@@ -72,12 +67,8 @@ class Refuse(NamedTuple):
 Verdict = Run | ShowUsage | ShowTlsHelp | ShowVersion | SendSignal | Approve | Refuse
 
 
-def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) -> Verdict:
-    """Return the action that the command line requests. Invalid arguments never raise an exception.
-
-    If the action is to start a server, ``prepare`` is called before the settings are checked. It returns the parsed
-    configuration file, or None if it did not read one.
-    """
+def parse_command_line(arguments: list[str]) -> Verdict:
+    """Return the action that the command line requests. Invalid arguments never raise an exception."""
     read = read_flags(arguments)
     if isinstance(read, BadFlag):
         return ShowUsage(_redact_arguments(read.error_text))
@@ -98,7 +89,7 @@ def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) 
         return Refuse("nats-server: --test_reload can only be used together with -t")
     if flags.is_any_enabled("t") and not flags.texts.get("config"):
         return Refuse("nats-server: must specify [-c, --config] option to check configuration file syntax")
-    return _test_config(flags) if flags.is_any_enabled("t") else _build_run_action_or_refusal(flags, prepare)
+    return _test_config(flags) if flags.is_any_enabled("t") else _build_run_action_or_refusal(flags)
 
 
 def _redact_arguments(text: str) -> str:
@@ -114,19 +105,14 @@ def _test_config(flags: Values) -> Approve | Refuse:
     return Refuse(f"nats-server: {said}", code) if code else Approve(f"nats-server: {said}")
 
 
-def _build_run_action_or_refusal(flags: Values, prepare: Prepare) -> Run | Refuse:
-    from refjs.conf.values import ConfigError  # noqa: PLC0415 - --help does not need it
-
-    try:
-        return _build_run_action(flags, prepare(flags))
-    except ConfigError as error:
-        return Refuse(f"nats-server: {error}")
-
-
-def _build_run_action(flags: Values, parsed: dict[str, Value] | None) -> Run:
-    from refjs.server.commands.chosen_options import options_from_file_and_flags  # noqa: PLC0415 - loaded after the ports are open
+def _build_run_action_or_refusal(flags: Values) -> Run | Refuse:
+    from refjs.conf.values import ConfigError  # noqa: PLC0415 - --help does not need these
+    from refjs.server.commands.chosen_options import options_from_file_and_flags  # noqa: PLC0415
     from refjs.server.settings.check import check  # noqa: PLC0415
 
-    options = options_from_file_and_flags(flags, parsed=parsed)
-    check(options)
+    try:
+        options = options_from_file_and_flags(flags)
+        check(options)
+    except ConfigError as error:
+        return Refuse(f"nats-server: {error}")
     return Run(options, flags)

@@ -1,14 +1,14 @@
 """The entry point of ``refjs serve``, which starts a server or performs a one-off action such as ``--version``.
 
-The listening ports are opened first, and most of the server's code is imported afterwards. A client that connects while
-the server is still loading waits for INFO instead of being refused. The exit code is 0 after a clean shutdown and 1 if
-the server cannot start. The exit code is 2 after an internal error, a disk failure or SIGQUIT.
+The exit code is 0 after a clean shutdown and 1 if the server cannot start. The exit code is 2 after an internal error,
+a disk failure or SIGQUIT.
 """
 
 # ruff: noqa: PLC0415 - imports are lazy to speed up startup
 
 from __future__ import annotations
 
+import gc
 import sys
 from typing import TYPE_CHECKING, Final, assert_never
 
@@ -22,14 +22,12 @@ from refjs.server.commands.command_line import (
     ShowVersion,
     parse_command_line,
 )
-from refjs.server.commands.early_ports import EarlyPorts
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from refjs.conf.options import ServerOptions
     from refjs.server.commands.flags import Values
-    from refjs.server.listen import Sockets
 
 CLEAN: Final = 0
 CANNOT_START: Final = 1
@@ -40,15 +38,14 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
 
     ``testing`` runs the server if the flag ``--testing`` is given.
     """
-    early = EarlyPorts()
-    verdict = parse_command_line(arguments, early.parse_config_and_listen)
+    verdict = parse_command_line(arguments)
     match verdict:
         case Run():
             if verdict.options.config_warnings:
                 sys.stderr.write(verdict.options.config_warnings + "\n")
             if verdict.flags.is_any_enabled("testing"):
                 return testing(verdict.options, verdict.flags)
-            return _run_server(verdict.options, verdict.flags, early.reuse_or_open_sockets(verdict.options.addresses()))
+            return _run_server(verdict.options, verdict.flags)
         case ShowUsage():
             from refjs.server.commands.flags import usage
 
@@ -72,16 +69,16 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
             sys.stderr.write(verdict.sentence + "\n")
             return CLEAN
         case Refuse():
-            early.close()
             sys.stderr.write(verdict.sentence + "\n")
             return verdict.code
         case _:
             assert_never(verdict)
 
 
-def _run_server(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
+def _run_server(options: ServerOptions, flags: Values) -> int:
     from refjs.server.machine.without_openssl import suppress_openssl_import
 
+    gc.disable()  # Imported modules are never freed, so garbage collection would only slow down startup.
     # Avoid loading OpenSSL for the event loop unless monitoring uses HTTPS. All listeners except the HTTPS monitoring
     # listener use refjs's own TLS code instead of asyncio's.
     if not options.monitor.tls_port:
@@ -89,7 +86,7 @@ def _run_server(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
             import refjs.server.machine.loop  # noqa: F401 - later imports reuse this module
     from refjs.server.commands.running import run_server_until_signal
 
-    return run_server_until_signal(options, flags, sockets)
+    return run_server_until_signal(options, flags)
 
 
 def _send_signal(wanted: str) -> int:

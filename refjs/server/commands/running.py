@@ -25,7 +25,7 @@ from refjs.core.types.log_line import Level
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
 from refjs.server.event_loop import NO_FILE
-from refjs.server.listen import Sockets, StartError
+from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.loop import run_loop
 from refjs.server.server import Server
@@ -59,7 +59,7 @@ _TRAPPED: Final = {
 }
 
 
-def run_server_until_signal(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
+def run_server_until_signal(options: ServerOptions, flags: Values) -> int:
     """Run a server until a signal stops it, and return the exit code.
 
     After each configuration reload, ``flags`` still override the settings in the configuration file.
@@ -67,7 +67,7 @@ def run_server_until_signal(options: ServerOptions, flags: Values, sockets: Sock
 
     async def main(log: Log) -> int:
         gc.disable()  # Loading a large store creates millions of objects, and none of them is garbage.
-        return await run_server(Server(options, log, sockets), flags, _freeze_heap_and_enable_gc)
+        return await run_server(Server(options, log), flags, _freeze_heap_and_enable_gc)
 
     return set_up_process_and_run(options, main)
 

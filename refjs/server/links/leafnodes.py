@@ -12,7 +12,17 @@ from refjs.core.engine.leaf_options import LeafOptions
 from refjs.core.types.log_line import Level
 from refjs.server.current_config import CurrentConfig
 from refjs.server.event_loop import EventLoop
-from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port, split_address
+from refjs.server.listen import (
+    BACKLOG,
+    ListenError,
+    StartError,
+    addresses,
+    at,
+    bind,
+    bound_port,
+    open_port,
+    split_address,
+)
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.settings.extension import find_refused_hub_domain
@@ -33,7 +43,7 @@ class LeafNodes:
     ``start_accepting_and_dialing`` starts accepting connections after the broker has been created.
     """
 
-    def __init__(self, current: CurrentConfig, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails or the configuration is invalid."""
         self._current = current
         config = self._config
@@ -44,7 +54,7 @@ class LeafNodes:
         self.check(current.options)
         if config.port:
             try:
-                self._socket = sockets.get_listening_socket(config.host, config.port)
+                self._socket = bind(config.host, config.port)
             except ListenError as error:
                 raise StartError(f"Error listening on leafnode port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
@@ -105,7 +115,7 @@ class LeafNodes:
                 return tls_layer.TlsLayer(conversation, tls, start, "leafnode connection")
 
             loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(accept, sock=self._socket, backlog=BACKLOG)
+            self._server = await loop.create_server(accept, sock=open_port(self._socket), backlog=BACKLOG)
             log.write_info(f"Listening for leafnode connections on {at(self._config.host, self.port)}")
         self.reconcile_remotes(node)
 

@@ -42,11 +42,12 @@ from refjs.server.links.route_remote import RouteRemote, host_port_of, parse_rou
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
-    Sockets,
     StartError,
     advertised_addresses,
     at,
+    bind,
     bound_port,
+    open_port,
     split_address,
 )
 from refjs.server.machine.descriptors import RejectedConnection
@@ -86,7 +87,7 @@ class Routes:
     starts accepting connections after the broker has been created.
     """
 
-    def __init__(self, current: CurrentConfig, hello: Hello, sockets: Sockets) -> None:
+    def __init__(self, current: CurrentConfig, hello: Hello) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails."""
         self._current = current
         config = self.config
@@ -94,7 +95,7 @@ class Routes:
         self.port = 0
         if config.port:
             try:
-                self._socket = sockets.get_listening_socket(config.host, config.port)
+                self._socket = bind(config.host, config.port)
             except ListenError as error:
                 raise StartError(f"Error listening on router port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
@@ -140,7 +141,9 @@ class Routes:
             self.log.write(Level.WARN, f"cluster: {text}")
         if self._socket is not None:
             loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(self._accept_connection, sock=self._socket, backlog=BACKLOG)
+            self._server = await loop.create_server(
+                self._accept_connection, sock=open_port(self._socket), backlog=BACKLOG
+            )
             self.log.write_info(f"Listening for route connections on {at(self.config.host, self.port)}")
         self._dial_configured_routes()
         self._ping_peers_and_close_stale()

@@ -1,7 +1,4 @@
-"""Parses the addresses of the listeners (CFG-TOP-001, CFG-TOP-009).
-
-This module is loaded before the ports are opened (``commands.early_ports``), so it imports as little as possible.
-"""
+"""Parses the addresses of the listeners (CFG-TOP-001, CFG-TOP-009)."""
 
 from __future__ import annotations
 

@@ -5,21 +5,18 @@ unknown. Parsing continues after an error. All configuration errors are reported
 nats-server's wording (CFG-GRM-006, CFG-GRM-008).
 """
 
-# ruff: noqa: PLC0415 - this module is loaded before the ports are opened, so it imports as little as possible
-
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, assert_never, final
+from typing import Final, assert_never, final
 
+from refjs.conf.options import NotServed
 from refjs.conf.values import Content, Date, Location, Value
 from refjs.core.types.quoting import go_quote
+from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
 from refjs.support.redaction import REDACTED, redact_secrets
-
-if TYPE_CHECKING:
-    from refjs.conf.options import NotServed
 
 MAP: Final = "map[string]interface {}"
 ARRAY: Final = "[]interface {}"
@@ -57,8 +54,6 @@ class Notes:
 
     def not_served(self) -> tuple[NotServed, ...]:
         """Return the unsupported settings, sorted by location."""
-        from refjs.conf.options import NotServed
-
         return tuple(dict.fromkeys(NotServed(name, str(location)) for location, name in sorted(self._not_served)))
 
     def extend(self, other: Notes) -> None:
@@ -207,7 +202,7 @@ class Block:
             return default
         name, value = called or found[0], found[1]
         if isinstance(value.content, str):
-            duration = _parse_duration(value.content)
+            duration = parse_duration(value.content)
             if duration is not None:
                 return duration
             self.add_error(value, f"error parsing {name}: {invalid_duration_message(value.content)}")
@@ -245,7 +240,7 @@ class Block:
             case float():
                 return int(value.content * SECOND), value
             case str():
-                duration = _parse_duration(value.content)
+                duration = parse_duration(value.content)
                 if duration is None:
                     self.add_error(
                         value, f"error parsing {where} config, '{name}' {invalid_duration_message(value.content)}"
@@ -368,9 +363,3 @@ def invalid_duration_message(text: str) -> str:
             return f"time: unknown unit {go_quote(part[1])} in duration {go_quote(text)}"
         position = part.end()
     return f"time: invalid duration {go_quote(text)}"
-
-
-def _parse_duration(text: str) -> Nanos | None:
-    from refjs.core.types.time_text import parse_duration
-
-    return parse_duration(text)
