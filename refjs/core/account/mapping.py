@@ -65,6 +65,10 @@ class Mappings:
         for mapping in mappings:
             self._found.insert(mapping.source, mapping)
 
+    def applies_to(self, subject: Subject) -> bool:
+        """Return whether the source of a mapping matches ``subject``."""
+        return self._found.has_interest(subject)
+
     def map_subject(self, subject: Subject, rng: Rng) -> Subject:
         """Return the mapped subject for one message, or the original subject if no mapping applies."""
         found = self._found.match(subject)

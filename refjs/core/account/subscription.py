@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import final
+from typing import Final, final
 
 from refjs.core.account.permissions import CompiledPermissions
 from refjs.core.types.message import Client, Message
@@ -14,6 +14,12 @@ type Receiver = Callable[[Message], bool]
 """The callback through which a built-in service receives a message.
 
 The callback returns whether the service counts as a receiver of the message (PRO-DLV-009).
+"""
+
+ONE_SERVER: Final = b" "
+"""The queue group of a shadow subscription whose messages one server of a leaf cluster handles for all (LEAF-CLU-001).
+
+No client can use this name. A link to a hub replaces it with a name for its cluster. Other links omit the shadow.
 """
 
 

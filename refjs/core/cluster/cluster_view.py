@@ -28,6 +28,7 @@ from refjs.core.types.group_names import public_stream_group_name
 from refjs.core.types.peer_id import peer_id
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.records import DesiredInfo, GroupInfo, PeerInfo
+from refjs.core.types.rule_set import RuleSet
 from refjs.core.types.units import SECOND, Nanos, ServerId
 
 _RECENT: Final[Nanos] = 5 * SECOND
@@ -136,6 +137,10 @@ class GroupedClusterView(ClusterView):
     def all_offline(self, assignment: AssignStream) -> bool:
         members = self._logs.groups[META].raft.members.everybody()  # A removed server may still be running.
         return not any(self.is_online(each) and each in members for each in assignment.replica_servers())
+
+    def can_all_follow(self, rules: RuleSet) -> bool:
+        roster = self._roster
+        return all(roster.can_follow(each, rules) or not self.is_online(each) for each in roster.others)
 
     def is_online(self, server: str) -> bool:
         return self._roster.is_online(ServerId(server), self._logs.now)

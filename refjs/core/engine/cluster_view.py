@@ -85,6 +85,10 @@ class ClusterView(ABC):
     def note_consumer(self, account: str, stream: str, consumer: str) -> None:
         """Note that a consumer was created or deleted, or with an empty name, that its stream has changed."""
 
+    def can_all_follow(self, rules: RuleSet) -> bool:
+        """Return whether every online server knows ``rules``. A cluster without JetStream never raises ``rules``."""
+        return self.rules >= rules
+
     def has_running_majority(self, assignment: AssignStream) -> bool:
         """Return whether enough of a stream's servers are online to elect a leader."""
         holders = assignment.replica_servers()

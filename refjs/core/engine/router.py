@@ -471,11 +471,13 @@ class Router:
         client.out_bytes += size
         subscription.delivered += len(messages)
 
-    def publish_cross_account(self, account: Account, route: Route, source: Distribution) -> bool:
+    def publish_cross_account(
+        self, account: Account, route: Route, source: Distribution, *, with_imports: bool = True
+    ) -> bool:
         """Continue a delivery in ``account`` with the other accounts. Return whether any receiver got the message.
 
         A request that arrived through a service import goes only to the service and is not forwarded through stream
-        exports (PRO-ACC-016).
+        exports (PRO-ACC-016). Without ``with_imports``, the message passes no service import.
         """
         cross_account = route.cross_account
         if cross_account is None:
@@ -491,7 +493,7 @@ class Router:
                     received = True
                     break
         for service_route in cross_account.service_routes:
-            if service_route.forward_message(source.message):
+            if (with_imports or service_route.answers) and service_route.forward_message(source.message):
                 received = True
         return received
 

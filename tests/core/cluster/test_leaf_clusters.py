@@ -127,17 +127,16 @@ def test_leaf_server_keeps_hub_traffic_off_its_routes() -> None:
     assert [hub.take() for hub in hubs] == [[b"LMSG down 0"], []]
 
 
-@pytest.mark.req("LEAF-CLU-001", "PRO-ACC-002", "PRO-ACC-003")
-@pytest.mark.parametrize("subject", [b"news", b"help"])
-def test_an_import_does_not_put_a_message_of_the_hub_on_a_route(subject: bytes) -> None:
+@pytest.mark.req("LEAF-CLU-001", "PRO-ACC-002")
+def test_a_stream_import_does_not_put_a_message_of_the_hub_on_a_route() -> None:
     """Each leaf server imports its own copy, so a subscriber in the other account gets the message once."""
     net = quiet_cluster(SHARING)
     hubs = [hub_of(net, name, "A") for name in net.names]
     subscriber = net.connect("n2", "b")
-    subscriber.sub(subject.decode())
-    assert [b"LS+ news" in hub.take() for hub in hubs] == [False, subject == b"news", False]
+    subscriber.sub("news")
+    assert [b"LS+ news" in hub.take() for hub in hubs] == [False, True, False]
     for hub in hubs:
-        hub.send(b"LMSG %b 1" % subject, b"x")
+        hub.send(b"LMSG news 1", b"x")
     assert subscriber.take() == [b"x"]
 
 

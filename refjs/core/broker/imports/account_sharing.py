@@ -24,7 +24,7 @@ from refjs.core.account.sharing_rules import (
     service_import_transform,
     stream_import_transform,
 )
-from refjs.core.account.subscription import Subscription
+from refjs.core.account.subscription import ONE_SERVER, Subscription
 from refjs.core.broker.imports.service_import import ServiceImportRoute
 from refjs.core.broker.imports.service_replies import ServiceReplies
 from refjs.core.engine.accounts import AccountWatcher
@@ -120,6 +120,7 @@ class Sharing(AccountWatcher):
         if self._serves_domain(account):
             sources.append(b"$JS.%b.API.>" % self._engine.options.domain.encode())
         old, wiring.mapping_shadows = wiring.mapping_shadows, [Subscription(each) for each in sources]
+        wiring.mapping_shadows += [Subscription(each, ONE_SERVER) for each in sources if not each.startswith(b"$JS.")]
         for shadow in wiring.mapping_shadows:
             account.add_shadow_subscription(shadow)
         for shadow in old:
@@ -265,9 +266,8 @@ class Sharing(AccountWatcher):
             service_route = ServiceImportRoute(
                 self._engine, self.answers, account, exporter, export, transform, share=item.share
             )
-            self._insert_service_route(
-                account, item.subject.encode() if transform is None else transform.source, service_route
-            )
+            pattern = item.subject.encode() if transform is None else transform.source
+            self._insert_service_route(account, pattern, service_route, shadow_queues=(b"", ONE_SERVER))
         if wiring.services or wiring.callers:
             self._install_reply_route(account)
         account.clear_route_cache()
@@ -276,22 +276,27 @@ class Sharing(AccountWatcher):
 
     def _install_reply_route(self, account: Account) -> None:
         service_route = self.answers.get_or_create_reply_route(account)
-        self._insert_service_route(account, service_route.reply_wildcard, service_route)
+        self._insert_service_route(account, service_route.reply_wildcard, service_route, shadow_queues=(b"",))
+        self._insert_service_route(account, service_route.pull_wildcard, service_route, shadow_queues=())
         if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
             # Subscribe to the service reply subjects, so that other servers forward service replies to this server.
             subscription = Subscription(service_route.reply_wildcard, sink=lambda *_: False)
             self._attractions[account.name] = subscription
             account.subscribe(subscription)
 
-    def _insert_service_route(self, account: Account, pattern: Subject, service_route: ServiceRoute) -> None:
+    def _insert_service_route(
+        self, account: Account, pattern: Subject, service_route: ServiceRoute, shadow_queues: tuple[bytes, ...]
+    ) -> None:
+        """Add a route, and a shadow subscription in each of ``shadow_queues``. An empty name means no queue group."""
         if not is_valid_pattern(pattern):
             return
         if account.service_routes is None:
             account.service_routes = Interest()
         account.service_routes.insert(pattern, service_route)
-        shadow = Subscription(pattern)
-        account.add_shadow_subscription(shadow)
-        self._wiring[account.name].shadows.append(shadow)
+        for queue in shadow_queues:
+            shadow = Subscription(pattern, queue)
+            account.add_shadow_subscription(shadow)
+            self._wiring[account.name].shadows.append(shadow)
 
 
 def _exporting_accounts(config: AccountConfig) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import final
+from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.config import ResponseType, ServiceExport
@@ -16,6 +16,9 @@ from refjs.core.subject.transform import Transform
 from refjs.core.types.message import Message
 from refjs.core.types.units import Subject
 from refjs.core.wire import headers
+
+_PULL: Final = b".CONSUMER.MSG.NEXT."
+"""The part of a pull request's subject that follows the prefix of any domain or import."""
 
 
 @final
@@ -123,7 +126,7 @@ class ServiceImportRoute(ServiceRoute):
         expected = ExpectedReply(self._importer, reply, self._export.response, self._export.response_threshold)
         expected.probe = probe
         answers = self._replies.get_or_create_reply_route(self._exporter)
-        request.reply = answers.expect(expected)
+        request.reply = answers.expect(expected, is_pull=_PULL in request.target)
         received = router.publish(self._exporter, request)
         if not received:
             answers.cancel_for_no_responders(expected)

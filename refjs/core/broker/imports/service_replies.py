@@ -12,6 +12,7 @@ from typing import Final, final
 from refjs.core.account.account import Account
 from refjs.core.account.config import ResponseType
 from refjs.core.account.route import ServiceRoute
+from refjs.core.broker.imports.reply_interest import RelayedInterest, ReplyWatch
 from refjs.core.broker.imports.service_latency import (
     REQUEST_TIMEOUT,
     SERVICE_TIMEOUT,
@@ -33,7 +34,7 @@ _ACKS: Final = b"$JS.ACK."
 class ExpectedReply:
     """A pending service reply, with its destination and timeout."""
 
-    __slots__ = ("heard", "kind", "owner", "probe", "reply", "subject", "threshold", "timer")
+    __slots__ = ("heard", "kind", "owner", "probe", "relayed", "reply", "subject", "threshold", "timer")
 
     def __init__(self, owner: Account, reply: Subject, kind: ResponseType, threshold: Nanos) -> None:
         self.owner = owner
@@ -45,6 +46,7 @@ class ExpectedReply:
         self.kind = kind
         self.threshold = threshold
         self.probe: LatencyProbe | None = None
+        self.relayed: RelayedInterest | None = None
         self.subject: Subject = b""
         self.timer: Timer | None = None
         self.heard: Nanos = 0
@@ -58,6 +60,7 @@ class ServiceReplies:
         self._engine = engine
         self._routes: dict[str, ServiceReplyRoute] = {}
         self._measured: dict[ConnId, dict[ExpectedReply, ServiceReplyRoute]] = {}
+        self._watches: dict[Account, ReplyWatch] = {}
         self._hash = b""
         self.answering = False
         """Whether the message being routed is a service reply.
@@ -73,6 +76,25 @@ class ServiceReplies:
             route = ServiceReplyRoute(self._engine, self, account, prefix)
             self._routes[account.name] = route
         return route
+
+    def relay_interest(self, exporter: Account, expected: ExpectedReply) -> None:
+        """Give a pending reply its own subscription in ``exporter``, which lasts while the requester listens."""
+        owner = expected.owner
+        route = self._routes.get(owner.name)
+        earlier = None if route is None else route.find_pending_reply(expected.reply)
+        if earlier is not None and earlier.relayed is None:  # The request has passed another import before this one.
+            self.relay_interest(owner, earlier)
+        if owner not in self._watches:
+            self._watches[owner] = ReplyWatch(owner)
+        expected.relayed = RelayedInterest(
+            exporter, expected.subject, expected.reply, None if earlier is None else earlier.relayed
+        )
+        self._watches[owner].add(expected.relayed)
+
+    def stop_relaying_interest(self, expected: ExpectedReply) -> None:
+        """End the subscription of a reply that is no longer pending, if it has one."""
+        if expected.relayed is not None:
+            self._watches[expected.owner].remove(expected.relayed)
 
     def latency_reply_suffix(self) -> bytes:
         """Return the suffix that is added to a request's reply subject if the request's latency is tracked."""
@@ -110,19 +132,29 @@ class ServiceReplyRoute(ServiceRoute):
         self._replies = replies
         self._account = account
         self._prefix = prefix
+        self._pull_prefix = prefix[:-1] + b"P."
         self._expected: dict[Subject, ExpectedReply] = {}
 
     @property
     def reply_wildcard(self) -> Subject:
-        """The wildcard subject that matches all reply subjects of this route."""
+        """The wildcard subject that matches the reply subjects of this route, except those of pull requests."""
         return self._prefix + b">"
+
+    @property
+    def pull_wildcard(self) -> Subject:
+        """The wildcard subject that matches the reply subjects of pull requests. It must not be advertised."""
+        return self._pull_prefix + b">"
 
     def __len__(self) -> int:
         return len(self._expected)
 
-    def expect(self, expected: ExpectedReply) -> Subject:
+    def find_pending_reply(self, subject: Subject) -> ExpectedReply | None:
+        """Return the reply that is expected on ``subject``, or None."""
+        return self._expected.get(subject)
+
+    def expect(self, expected: ExpectedReply, *, is_pull: bool = False) -> Subject:
         """Register a pending reply, and return the subject on which the service should reply."""
-        subject = self._prefix + self._engine.secrets.token(_TOKEN_SIZE)
+        subject = (self._pull_prefix if is_pull else self._prefix) + self._engine.secrets.token(_TOKEN_SIZE)
         if expected.probe is not None:
             subject += self._replies.latency_reply_suffix()
         expected.subject = subject
@@ -131,6 +163,8 @@ class ServiceReplyRoute(ServiceRoute):
         self._expected[subject] = expected
         self._engine.timers.set(expected.timer, self._engine.now + expected.threshold)
         self._replies.track_latency_request(expected, self)
+        if is_pull:
+            self._replies.relay_interest(self._account, expected)
         return subject
 
     def record_remote_responder(self, subject: Subject, responder: Responder) -> None:
@@ -153,6 +187,7 @@ class ServiceReplyRoute(ServiceRoute):
     def _remove_pending_reply(self, expected: ExpectedReply) -> None:
         del self._expected[expected.subject]
         self._replies.stop_tracking_latency(expected)
+        self._replies.stop_relaying_interest(expected)
         assert expected.timer is not None, "a pending reply must have a timer"
         self._engine.timers.cancel_and_release(expected.timer)
 

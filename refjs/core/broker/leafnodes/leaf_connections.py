@@ -348,7 +348,7 @@ class LeafConnections:
         return link
 
     def _create_and_register_link(self, connection: Connection, neighbour: Neighbour) -> LeafLink:
-        link = LeafLink(self._router, connection, neighbour, self._builtin_service_prefixes(connection.account))
+        link = LeafLink(self._engine, connection, neighbour, self._builtin_service_prefixes(connection.account))
         connection.connected = True
         connection.barred = False
         self.links[connection.id] = link

@@ -7,19 +7,26 @@ before the request that uses it.
 
 The two ends of a link differ in a cluster. A hub server acts for its whole cluster (LEAF-CLU-002). A leaf server acts
 only for itself, because every server of a leaf cluster has its own link (LEAF-CLU-001).
+
+Service imports and subject mappings are the exception, because the hub cannot see the receivers behind them. All
+servers of a leaf cluster advertise those subjects in one queue group. The server that the hub chooses handles the
+message for the whole cluster. The subjects are also advertised outside the group, because every server needs its own
+copy while the cluster still has a server of 0.6.0.
 """
 
 from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.core.account.subscription import AccountLink, Subscription
+from refjs.core.account.subscription import ONE_SERVER, AccountLink, Subscription
 from refjs.core.broker.leafnodes import loop_detection
 from refjs.core.broker.leafnodes.leafnode_permissions import LeafPermissions
 from refjs.core.engine.connection import Connection, LeafOrigin
+from refjs.core.engine.engine import Engine
 from refjs.core.engine.request_info import with_requester_account
-from refjs.core.engine.router import Distribution, Router
+from refjs.core.engine.router import Distribution
 from refjs.core.types.message import Message
+from refjs.core.types.rule_set import RULES_12
 from refjs.core.types.units import Subject
 from refjs.core.wire import leaf
 from refjs.core.wire.leaf import InterestBegan, InterestEnded, LeafMessage
@@ -54,7 +61,7 @@ class LeafLink(AccountLink):
     """An established leaf node connection, over which two servers exchange subscription interest and messages."""
 
     def __init__(
-        self, router: Router, connection: Connection, neighbour: Neighbour, services: tuple[Subject, ...]
+        self, engine: Engine, connection: Connection, neighbour: Neighbour, services: tuple[Subject, ...]
     ) -> None:
         """Create a leaf node link for the connection's account.
 
@@ -68,8 +75,14 @@ class LeafLink(AccountLink):
         self.outgoing = LeafPermissions()
         self.incoming = LeafPermissions()
         self._origin = LeafOrigin(connection, neighbour.name, is_hub=neighbour.is_hub)
-        self._router = router
+        self._engine = engine
+        self._router = engine.router
         self._account = connection.account
+        self._cluster_queue = b""
+        """The queue group in which the servers of this leaf cluster advertise imports and mappings, if there is one."""
+        if self.to_hub and not (engine.cluster_view.is_standalone or engine.options.imports_each_hub_copy):
+            names = f"$LEAF.{engine.options.cluster_name}.{self._account.name}.{neighbour.account}"
+            self._cluster_queue = "_".join(names.split()).encode(errors="replace")
         self._services = (loop_detection.PREFIX, *services)
         self._advertised: dict[tuple[Subject, bytes], int] = {}
 
@@ -101,7 +114,7 @@ class LeafLink(AccountLink):
         """
         if not self._update_advertised_interest(subscription, delta):
             return
-        subject, queue = subscription.subject, subscription.queue
+        subject, queue = self._get_advertised_key(subscription)
         weight = self._advertised.get((subject, queue), 0)
         if weight == 0:
             self._queue_outbound(leaf.encode_unsubscribe(subject, queue))
@@ -112,7 +125,7 @@ class LeafLink(AccountLink):
         """Update the subscriber count for a subject, and return whether the subscription is advertised remotely."""
         if not self._is_advertised(subscription):
             return False
-        key = (subscription.subject, subscription.queue)
+        key = self._get_advertised_key(subscription)
         weight = self._advertised.get(key, 0) + delta
         if weight:
             self._advertised[key] = weight
@@ -120,7 +133,12 @@ class LeafLink(AccountLink):
             del self._advertised[key]
         return True
 
+    def _get_advertised_key(self, subscription: Subscription) -> tuple[Subject, bytes]:
+        return subscription.subject, self._cluster_queue if subscription.queue == ONE_SERVER else subscription.queue
+
     def _is_advertised(self, subscription: Subscription) -> bool:
+        if subscription.queue == ONE_SERVER and not self._cluster_queue:
+            return False
         if subscription.local and not subscription.subject.startswith(self._services):
             return False
         if subscription.peer and self.to_hub:
@@ -186,13 +204,52 @@ class LeafLink(AccountLink):
         published.origin = self._origin
         if reply and message.header_size:
             published = with_requester_account(published, self._account.name)
-        route = self._account.route(target)
-        distribution = Distribution(self._router, self._account.name, published)
+        queues = message.queues
+        is_chosen = bool(queues) and self._cluster_queue in queues
+        if is_chosen:
+            queues = [each for each in queues if each != self._cluster_queue]
+        if not (self._cluster_queue and self._is_left_to_one_server(message.subject, target)):
+            self._distribute(published, queues if queues or target == message.subject else None)
+        elif not self._is_mapped(message.subject):
+            self._distribute(published, queues, with_imports=False)
+            if is_chosen:
+                self._import_for_cluster(published)
+        elif is_chosen:
+            published.origin = self._make_only_origin()
+            self._distribute(published, queues or None)
+
+    def _distribute(self, message: Message, queues: list[bytes] | None, *, with_imports: bool = True) -> None:
+        route = self._account.route(message.target)
+        distribution = Distribution(self._router, self._account.name, message)
         distribution.link = self
         distribution.leaf_cluster = self.neighbour.cluster
-        distribution.queues = message.queues if message.queues or target == message.subject else None
+        distribution.queues = queues
         distribution.run(route)
-        self._router.publish_cross_account(self._account, route, distribution)
+        self._router.publish_cross_account(self._account, route, distribution, with_imports=with_imports)
+
+    def _is_left_to_one_server(self, subject: Subject, target: Subject) -> bool:
+        """Return whether a message meets an import or a mapping that only the server chosen by the hub may apply."""
+        if self._is_mapped(subject):
+            if subject.startswith(b"$JS."):  # Each server decides whether it answers a request for its domain.
+                return False
+        elif self._account.service_routes is None or self._account.route(target).cross_account is None:
+            return False
+        return self._engine.cluster_view.can_all_follow(RULES_12)
+
+    def _is_mapped(self, subject: Subject) -> bool:
+        return self._account.mappings is not None and self._account.mappings.applies_to(subject)
+
+    def _import_for_cluster(self, message: Message) -> None:
+        others = self._account.route(message.target).cross_account
+        request = message.with_routing_subject(message.target)
+        request.origin = self._make_only_origin()
+        for service_route in () if others is None else others.service_routes:
+            if not service_route.answers:
+                service_route.forward_message(request)
+
+    def _make_only_origin(self) -> LeafOrigin:
+        """Return the origin of a message that no other server handles, and that may therefore use the routes."""
+        return LeafOrigin(self.connection, self.remote_name, is_hub=False)
 
     def _queue_outbound(self, data: bytes) -> None:
         if not self.connection.out:
