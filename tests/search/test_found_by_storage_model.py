@@ -22,6 +22,7 @@ from tests.search import storage
         ("last-publish-accepted-before-damage", 158, "damage everywhere"),
         ("last-publish-refused-before-damage", 40, "damage everywhere"),
         ("resend-after-secure-delete", 3, "resend"),
+        ("restart-before-checkpoint-is-deleted", 81, "read outage"),
     ],
 )
 def test_trace_that_once_failed_now_passes_under_its_fault(name: str, seed: int, fault: str) -> None:

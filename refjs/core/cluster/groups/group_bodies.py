@@ -106,6 +106,8 @@ class GroupBodies(BodyStore):
         self._checkpoints = f"{directory}/{CHECKPOINTS}"
         self._former_checkpoint = ""
         self.has_obsolete_files = False
+        self._has_saved = False
+        """Whether this process has written a snapshot. Otherwise, the former checkpoint is known only by its number."""
         self._completed = 0
         """The segment that the last call of ``save_index_snapshot`` made from the Raft log file, or 0."""
         self.is_busy = False
@@ -163,6 +165,7 @@ class GroupBodies(BodyStore):
         replica = Replica.from_index_checkpoint(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.msg_id_seq_bounds()
         self._plan_evacuation_of_damaged_logs()
+        self.has_obsolete_files = True  # The last process may have stopped before it could delete them.
         # The next snapshot saves the rebuilt index pages, or replaces a snapshot of an earlier format.
         self.gives_back |= replica.stream.store.rebuilt > 0 or not state.startswith(_CURRENT_HEAD)
         return replica
@@ -268,7 +271,7 @@ class GroupBodies(BodyStore):
         if self._headroom is not None:
             self._headroom.reserve_for_checkpoint(len(state))
         if self._log is not None:
-            self._former_checkpoint = self._log.checkpoint_file
+            self._former_checkpoint, self._has_saved = self._log.checkpoint_file, True
             is_apart = len(state) >= self.sizes.inline_snapshot_bytes
             self._log.checkpoint_as = f"{self._checkpoints}{number}" if is_apart else ""
         return state
@@ -282,9 +285,19 @@ class GroupBodies(BodyStore):
         """Delete the checkpoints and journals that the last snapshot has replaced, if the disk can list them."""
         self.has_obsolete_files = True
         with suppress(Unreadable):
-            self._remove_old_checkpoints()
-            self._prune_journal()
+            if self._has_saved:
+                self._remove_old_checkpoints()
+                self._prune_journal()
+            else:
+                self._remove_checkpoints_before_former()
             self.has_obsolete_files = False
+
+    def _remove_checkpoints_before_former(self) -> None:
+        names = sorted(self._disk.list(self._checkpoints), key=_order_by_number)
+        current = "" if self._log is None else self._log.checkpoint_file
+        earlier = names[: names.index(current)] if current in names else names[:-1]
+        for name in earlier[:-1]:
+            self._disk.remove(name)
 
     def _remove_old_checkpoints(self) -> None:
         # The former checkpoint is kept, so that the former log file can still repair the new one.
@@ -550,6 +563,10 @@ def open_group_bodies(
         if not name.startswith(f"{directory}/"):
             disk.remove(name)
     return GroupBodies(disk, directory, cipher, sizes, store)
+
+
+def _order_by_number(name: str) -> tuple[int, str]:
+    return len(name), name
 
 
 def _store_directory(group: str, key: str) -> str:
