@@ -32,6 +32,9 @@ RUN install -d -m 1777 /data /data/jetstream /datastore /jetstream /nats /store 
 # Without -sd, the store stays in /tmp/nats, where volumes for the official image are mounted.
 ENV XDG_STATE_HOME=/opt/refjs/state
 RUN mkdir /opt/refjs/state && ln -s /tmp/nats /opt/refjs/state/refjs
+VOLUME /tmp/nats
+# Published ports do not reach loopback. A host in a flag or in a configuration file still takes precedence.
+ENV REFJS_DEFAULT_HOST=0.0.0.0
 # There is no USER, as in the official image. The Helm chart sets no fsGroup, so only root can write to its volumes.
-EXPOSE 4222 8222 6222
+EXPOSE 4222 8222
 ENTRYPOINT ["docker-entrypoint.sh"]

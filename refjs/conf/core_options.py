@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from refjs.conf.options import JetStreamConfig, ServerOptions
+from refjs.conf.ports import ANY_HOST
 from refjs.core.account.config import NO_LIMIT
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
@@ -35,7 +36,7 @@ def build_broker_options(options: ServerOptions, *, memory: int = NO_LIMIT, stor
     most = js.default_max_consumers or profile.default_max_consumers
     return BrokerOptions(
         server_name=options.name,
-        host=options.host,
+        host=options.host or ANY_HOST,
         port=options.port,
         cluster_name="" if options.cluster is None else options.cluster.name,
         jetstream=options.jetstream,

@@ -87,7 +87,7 @@ class WebSocketConfig:
     For WebSocket clients, credentials in the ``websocket`` block override the top-level ``authorization`` block.
     """
 
-    host: str = ANY_HOST
+    host: str = ""
     port: int = 0
     """The WebSocket port, or 0 to disable the listener."""
     advertise: str = ""
@@ -163,7 +163,7 @@ class LeafConfig:
     A ``port`` of 0 disables the leaf node listener.
     """
 
-    host: str = ANY_HOST
+    host: str = ""
     port: int = 0
     advertise: str = ""
     no_advertise: bool = False
@@ -369,7 +369,8 @@ class Limits:
 class ServerOptions:
     """The options of one server. A port of -1 picks a free port."""
 
-    host: str = ANY_HOST
+    host: str = ""
+    """The host of the client listener. The server chooses the host of each listener that has none (CFG-CLI-017)."""
     port: int = DEFAULT_PORT
     name: str = ""
     jetstream: bool = False
@@ -427,6 +428,8 @@ class ServerOptions:
     monitor: MonitorConfig = field(default_factory=MonitorConfig)
     resolver: ResolverConfig = field(default_factory=ResolverConfig)
     js: JetStreamConfig = field(default_factory=JetStreamConfig)
+    is_private: bool = False
+    """Whether the server has chosen loopback for its clients, because it has no login, no cluster and no host."""
 
     def addresses(self) -> Iterator[tuple[str, int]]:
         """Yield the host and port of every listener."""

@@ -7,7 +7,6 @@ header. Without a token, ``Host`` must name the loopback interface, which defeat
 
 from __future__ import annotations
 
-import ipaddress
 import json
 from collections.abc import Mapping
 from http import HTTPStatus
@@ -16,6 +15,7 @@ from typing import Final, Protocol, final
 
 from refjs.control.fields import ControlError, Json
 from refjs.control.operations import API_PATH, PAGE_PATH, TOKEN_VARIABLE
+from refjs.server.hosts import is_loopback
 from refjs.server.listen import split_address
 from refjs.server.monitor import Reply
 
@@ -36,14 +36,6 @@ _HEADERS: Final = (
     "Content-Security-Policy: default-src 'self'; img-src 'self' data:; frame-ancestors 'none'",
     "Cross-Origin-Resource-Policy: same-origin",
 )
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether ``host`` always refers to this machine."""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host.lower() == "localhost"
 
 
 class PageApi(Protocol):

@@ -40,6 +40,8 @@ from refjs.support.release_names import choose_tested_release
 
 _SANDBOXES_MAX: Final = 256
 _NEED_MEMORY_DISK: Final = ("power_failure", "disk_full", "slow_disk", "snapshot", "restore", "reset")
+_ABOUT_THE_HUB: Final = ("create", "delete", "servers")
+"""The operations that a test server still accepts after an internal error."""
 _SEED_BITS: Final = 53
 """JavaScript represents integers of this size exactly."""
 
@@ -88,6 +90,8 @@ class Hub:
         """The ports for new test servers, or none for any free port. The least recently used port comes first."""
         self.idle_timeout: Nanos = 0
         """The default of ``create``. A hub in the tests' own process ends with them, so it needs no timeout."""
+        self.uncaught_error: BaseException | None = None
+        """The first bug that reached the event loop. It belongs to no known test server, so it stops none."""
         self._numbers = count(1)
         self._tasks: set[asyncio.Task[None]] = set()
         self._deletions: set[asyncio.Task[None]] = set()
@@ -95,6 +99,8 @@ class Hub:
 
     def start_root_sandbox(self) -> None:
         """Start the core of the root test server, after ``server`` has opened its ports."""
+        asyncio.get_running_loop().set_exception_handler(self._log_uncaught_exception)
+        self.server.failure.add_done_callback(lambda failure: self._log_exception(ROOT, failure.exception()))
         try:
             self.root.replace_clock_and_brokers(new_clock())
         except ClaimsError as error:
@@ -146,8 +152,6 @@ class Hub:
             trace=False,
             js=replace(base.js, sync_always=True, defers_fsync=False) if sync_always else base.js,
         )
-        loop = asyncio.get_running_loop()
-        handler = loop.get_exception_handler()
         try:
             for member in sandbox.members:
                 port = first_port if first_port and member is sandbox.members[0] else self._find_free_port(base.host)
@@ -164,8 +168,6 @@ class Hub:
         except (StartError, OSError) as error:
             await self.stop_sandbox(sandbox)
             raise ControlError(f"a test server cannot start, so delete unused ones: {error}", 503) from error
-        finally:
-            loop.set_exception_handler(handler)  # The root server stays responsible for the event loop.
         self.sandboxes[sandbox.id] = sandbox
         return sandbox
 
@@ -207,6 +209,14 @@ class Hub:
         self.sandboxes.pop(sandbox.id, None)
         await _await_despite_cancellation(sandbox.close())
 
+    def _log_uncaught_exception(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        error = context.get("exception")
+        if error is None or isinstance(error, OSError) or "protocol" in context:
+            self.log.write(Level.ERROR, f"{context.get('message')}: {error!r}")
+        else:
+            self.uncaught_error = self.uncaught_error or error
+            self._log_exception("event loop", error)
+
     def _log_exception(self, identity: str, error: BaseException | None) -> None:
         for line in "".join(traceback.format_exception(error)).splitlines():
             self.log.write(Level.ERROR, f"{identity}: {line}")
@@ -245,7 +255,7 @@ class Hub:
         if identity not in self.sandboxes:
             raise unknown_name_error("test server", identity, self.sandboxes)
         sandbox = self.sandboxes[identity]
-        if name != "delete":
+        if name not in _ABOUT_THE_HUB:
             sandbox.raise_if_stopped()
         if name in _NEED_MEMORY_DISK and sandbox.members[0].uses_store:
             raise ControlError(f"{name} needs a disk in memory; start the server without a store directory", 409)

@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import final
 
 from refjs.conf.options import MonitorConfig, ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.conf.ports import LOOPBACK, RANDOM_PORT
 from refjs.control.background import BackgroundService
 from refjs.control.fields import Json
 from refjs.control.hub import Hub
 from refjs.control.operations import ROOT
-from refjs.server.commands.chosen_options import with_default_host
+from refjs.server.hosts import with_default_host
 from refjs.server.log.logs import Log
 from refjs.support.release_names import parse_release
 
@@ -60,8 +60,8 @@ class LocalHub(HubThread):
 
     def __init__(self, options: ServerOptions | None = None, *, release: str = "") -> None:
         local = replace(
-            with_default_host(options or ServerOptions(), "127.0.0.1"),
-            host="127.0.0.1",
+            with_default_host(options or ServerOptions(), LOOPBACK),
+            host=LOOPBACK,
             port=RANDOM_PORT,
             jetstream=True,
             cluster=None,

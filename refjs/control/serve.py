@@ -12,9 +12,8 @@ from contextlib import suppress
 from typing import Final
 
 from refjs.conf.options import ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.conf.ports import LOOPBACK, RANDOM_PORT
 from refjs.conf.values import ConfigError
-from refjs.control.http import is_loopback
 from refjs.control.hub import Hub
 from refjs.control.operations import API_PATH, PAGE_PATH, SUBJECT_PREFIX, TOKEN_VARIABLE
 from refjs.core.types.log_line import Level
@@ -22,9 +21,9 @@ from refjs.core.types.units import MINUTE, SECOND
 from refjs.server.commands import running
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
+from refjs.server.hosts import HOST_VARIABLE, is_loopback
 from refjs.server.log.logs import Log
 
-_LOOPBACK: Final = "127.0.0.1"
 _IDLE_TIMEOUT: Final = 60 * MINUTE
 _COLLECTIONS: Final = (2_000, 5, 5)
 """The garbage collector's thresholds. Unlike a message, a discarded core leaves reference cycles with all its data."""
@@ -35,7 +34,8 @@ def serve(options: ServerOptions, flags: Values) -> int:
     token = os.environ.get(TOKEN_VARIABLE, "")
     # The defaults are set as flags, so that they also apply after a reload.
     flags.switches["jetstream"] = True
-    flags.default_host = "" if token else _LOOPBACK
+    named_host = options.host or os.environ.get(HOST_VARIABLE)
+    flags.default_host = named_host if token and named_host else LOOPBACK
     if not options.monitor.port and not options.monitor.tls_port:
         flags.numbers["http_port"] = RANDOM_PORT
     try:
@@ -58,7 +58,9 @@ def serve(options: ServerOptions, flags: Values) -> int:
         if flags.is_any_enabled("testing_child"):
             threading.Thread(target=_exit_when_stdin_closes, args=(hub,), daemon=True).start()
         try:
-            return await running.run_server(hub.server, flags, lambda: _start_root_sandbox_and_log_urls(hub))
+            return await running.run_server(
+                hub.server, flags, lambda: _start_root_sandbox_and_log_urls(hub), outlives_failure=True
+            )
         finally:
             await hub.close()
 

@@ -9,6 +9,7 @@ from refjs.conf.options import CIPHER_NAMES, ServerOptions
 from refjs.core.types.log_line import Level
 from refjs.core.types.sizes import format_size
 from refjs.server.default_store import find_jetstream_dir
+from refjs.server.hosts import HOW_TO_OPEN
 from refjs.server.machine.capacity import Capacity
 from refjs.support.release_names import build_api_profile
 lazy from refjs.server.settings import unsupported
@@ -24,7 +25,7 @@ FEATURE_FLAGS: Final = {
 
 
 def startup_notices(options: ServerOptions) -> Iterator[tuple[Level, str]]:
-    """Yield the startup log lines about feature flags, plaintext passwords and payload limits."""
+    """Yield the startup log lines about feature flags, the default host, plaintext passwords and payload limits."""
     if options.feature_flags:
         yield Level.INFO, "  Feature flags:"
         flags = sorted(options.feature_flags)
@@ -33,6 +34,8 @@ def startup_notices(options: ServerOptions) -> Iterator[tuple[Level, str]]:
         yield Level.INFO, f"    Configured:    {', '.join(known) or 'none'}"
         if unknown:
             yield Level.INFO, f"    Unsupported:   {', '.join(unknown)}"
+    if options.is_private:
+        yield Level.INFO, f"The client port accepts only this machine; {HOW_TO_OPEN}"
     if _has_plain_passwords(options):
         yield Level.WARN, "Plaintext passwords detected, use nkeys or bcrypt"
     algorithms = options.security.allowed_algorithms

@@ -18,8 +18,8 @@ import h11
 from refjs.server.layers.http_requests import TOO_LARGE, RequestReader, split_header_values
 from refjs.server.monitor import Reply
 
-Answer = Callable[[str], Reply]
-"""A function that returns the response for a request's path and query string."""
+Answer = Callable[[str, str], Reply]
+"""A function that returns the response for a request's path and query string, and its ``Host`` header."""
 
 TIMEOUT_SECONDS: Final = 5.0
 """The timeout for receiving a request and for sending its response."""
@@ -127,6 +127,8 @@ class _HttpConnection:
         except Malformed as fault:
             self._writer.write(_encode_error_response(fault))
             return False
+        if self._writer.is_closing():  # The request has deleted its own test server.
+            return False
         is_served = bool(reply.kind) or reply.status == HTTPStatus.OK
         stays = is_whole and is_served and _is_keep_alive(head)
         self._writer.write(_encode_response(reply, head, stays=stays))
@@ -179,8 +181,9 @@ class _HttpConnection:
             return _NOTHING._replace(status=HTTPStatus.EXPECTATION_FAILED)
         if head.target == b"*":
             return _NOTHING if head.method == b"OPTIONS" else _NOTHING._replace(status=HTTPStatus.BAD_REQUEST)
+        host = _decode_headers(head).get("host", "")
         if head.method == b"CONNECT":
-            return self._answer("")  # An HTTP CONNECT request names a host instead of a page.
+            return self._answer("", host)  # An HTTP CONNECT request names a host instead of a page.
         target = head.target
         origin = _ORIGIN.match(target)
         if origin is not None:
@@ -188,14 +191,14 @@ class _HttpConnection:
             target = target if target.startswith(b"/") else b"/" + target
         if not target.startswith(b"/") or _BAD_ESCAPE.search(target.partition(b"?")[0]):
             raise Malformed(HTTPStatus.BAD_REQUEST)
-        return self._answer(target.decode("ascii"))
+        return self._answer(target.decode("ascii"), host)
 
     async def lingering_close(self) -> None:
         """Half-close the connection and briefly discard any further data from the client.
 
         Closing a socket with unread data resets the connection, which could make the client lose the response.
         """
-        if self._ended or not self._writer.can_write_eof():
+        if self._ended or self._writer.is_closing() or not self._writer.can_write_eof():
             return
         self._writer.write_eof()
         with suppress(TimeoutError):

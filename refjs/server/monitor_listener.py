@@ -4,13 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from typing import Any, final
+from http import HTTPStatus
+from typing import Any, Final, final
 
+from refjs.core.types.log_line import Level
 from refjs.server.current_config import CurrentConfig
-from refjs.server.listen import BACKLOG, ListenError, StartError, addresses, at, bind, bound_port, open_port
+from refjs.server.hosts import is_loopback
+from refjs.server.listen import (
+    BACKLOG,
+    ListenError,
+    StartError,
+    addresses,
+    at,
+    bind,
+    bound_port,
+    open_port,
+    split_address,
+)
 from refjs.server.log.logs import Log
-from refjs.server.monitor import Monitor
+from refjs.server.monitor import Monitor, Reply
 lazy from refjs.server import monitor_http
+
+_SAME_ORIGIN: Final = ("Cross-Origin-Resource-Policy: same-origin",)
+_FOREIGN_HOST: Final = Reply(
+    HTTPStatus.FORBIDDEN, "text/plain; charset=utf-8", b"the URL must name localhost or 127.0.0.1\n", shared=False
+)
+"""The response to a web page whose own host name resolves to this machine (DNS rebinding)."""
 
 
 @final
@@ -29,13 +48,15 @@ class _CurrentContext(ssl.SSLContext):
 class MonitorListener:
     """An HTTP or HTTPS monitoring listener. If it cannot start, it raises ``StartError`` with nats-server's message."""
 
-    def __init__(self, current: CurrentConfig) -> None:
+    def __init__(self, current: CurrentConfig, *, is_private: bool) -> None:
+        """``is_private`` keeps the pages from the web pages of other origins, which run on this machine too."""
         options, monitor = current.options, current.options.monitor
         self._current = current
         self._scheme = "https" if monitor.tls_port else "http"
         self._host, self._wanted = next(monitor.addresses(options.host))
         self._server: asyncio.Server | None = None
         self._writers: set[asyncio.StreamWriter] = set()
+        self._is_private = is_private
         self.port = 0
 
     async def start_listening(self, monitor: Monitor, log: Log, mount: monitor_http.Mount | None) -> None:
@@ -50,10 +71,21 @@ class MonitorListener:
             raise StartError(f"Can't start monitoring: can't listen to the monitor port: {error}") from error
         self.port = bound_port(listener)
 
+        def answer(target: str, host: str) -> Reply:
+            if not self._is_private:
+                return monitor.handle_monitoring_request(target)
+            if host and is_loopback(self._host) and not is_loopback(split_address(host, 0)[0]):
+                return _FOREIGN_HOST
+            return monitor.handle_monitoring_request(target)._replace(shared=False, headers=_SAME_ORIGIN)
+
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._writers.add(writer)
-            await monitor_http.serve_connection(monitor.handle_monitoring_request, reader, writer, mount)
-            self._writers.discard(writer)
+            try:
+                await monitor_http.serve_connection(answer, reader, writer, mount)
+            except Exception as error:  # noqa: BLE001 - one connection must not stop the server
+                log.write(Level.ERROR, f"Closed a monitoring connection after an internal error: {error!r}")
+            finally:
+                self._writers.discard(writer)
 
         context = None
         if ports.tls_port:

@@ -37,6 +37,7 @@ from refjs.server.default_store import find_jetstream_dir
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
 from refjs.server.facts import config_for_monitoring
 from refjs.server.greeting import jetstream_startup_log_lines, startup_notices
+from refjs.server.hosts import choose_hosts, choose_hosts_for_reload
 from refjs.server.links.leafnodes import LeafNodes
 from refjs.server.listen import StartError, addresses
 from refjs.server.listeners import Listeners
@@ -114,6 +115,7 @@ class Server:
     """
 
     def __init__(self, options: ServerOptions, log: Log, harness: Harness | None = None) -> None:
+        options = choose_hosts(options)
         self._config = CurrentConfig(options, log)
         self._harness = harness
         self.log = log
@@ -148,7 +150,8 @@ class Server:
     async def start(self) -> None:
         """Start the broker and open all configured listeners. Raise ``StartError`` on failure."""
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        asyncio.get_running_loop().set_exception_handler(self._on_uncaught_exception)
+        if self._harness is None:  # Test servers share an event loop, whose errors are their hub's business.
+            asyncio.get_running_loop().set_exception_handler(self._on_uncaught_exception)
         self._log_startup()
         if self.options.default_js_domains:
             self.log.write(Level.WARN, _TEMPORARY)
@@ -232,6 +235,7 @@ class Server:
         assert self._node is not None, "the server must be started first"
         from refjs.server.reload import check_and_describe_changes
 
+        options = choose_hosts_for_reload(self.options, options)
         try:
             security = self._build_security_config(options)
             lines = check_and_describe_changes(self.options, options)
@@ -577,7 +581,8 @@ class Server:
         from refjs.server.monitor import Monitor
         from refjs.server.monitor_listener import MonitorListener
 
-        self._monitor = MonitorListener(self._config)
+        is_private = self.options.is_private and not (self.options.monitor.host or self.options.monitor.tls_host)
+        self._monitor = MonitorListener(self._config, is_private=is_private or self._harness is not None)
         monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
         await self._monitor.start_listening(monitor, self.log, None if self._harness is None else self._harness.mount)
 

@@ -11,12 +11,13 @@ from pathlib import Path
 from typing import Final, Self, final
 
 from refjs.conf.options import ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.conf.ports import LOOPBACK, RANDOM_PORT
 from refjs.control.advance import advance
 from refjs.control.client import Control
 from refjs.control.hub import Hub
 from refjs.control.local import HubThread
 from refjs.core.types.units import MINUTE, Nanos
+from refjs.server.hosts import with_default_host
 from refjs.server.log.logs import Log
 from refjs.server.server import Server
 from refjs.support.durations import Duration, nanoseconds
@@ -45,7 +46,8 @@ class InProcessServer:
     """
 
     def __init__(self, options: ServerOptions | None = None, *, release: str = "") -> None:
-        self._options = options or ServerOptions(host="127.0.0.1", port=RANDOM_PORT, jetstream=True)
+        options = options or ServerOptions(port=RANDOM_PORT, jetstream=True)
+        self._options = with_default_host(options, options.host or LOOPBACK)
         if release:
             self._options = replace(self._options, release=parse_release(release))
         if self._options.cluster is not None and self._options.cluster.port:
@@ -63,7 +65,7 @@ class InProcessServer:
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        bug = self._thread.hub.root.internal_error
+        bug = self._thread.hub.root.internal_error or self._thread.hub.uncaught_error
         self._stack.close()
         if bug is not None:
             raise AssertionError("the server stopped because of an internal error") from bug

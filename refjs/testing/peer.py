@@ -25,6 +25,7 @@ import refjs
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.server.commands.drop_in import is_refjs_drop_in_script
+from refjs.server.hosts import HOST_VARIABLE
 from refjs.support.durations import Duration, nanoseconds
 from refjs.support.processes import supervisor
 
@@ -313,6 +314,6 @@ class RefjsServer(ServerProcess):
 
         The server process is allowed to cache Python bytecode, as it would in a normal installation.
         """
-        environment = {**os.environ, "PYTHONPATH": str(self._package_root)}
+        environment = {**os.environ, "PYTHONPATH": str(self._package_root), HOST_VARIABLE: self.host}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         return environment

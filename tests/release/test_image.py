@@ -64,9 +64,10 @@ def check_health(container: Container, query: str = "") -> None:
     assert json.loads(container.run_script(f"wget -q -O - 'http://127.0.0.1:8222/healthz{query}'")) == {"status": "ok"}
 
 
-def test_image_exposes_the_official_ports_and_compiles_the_core_by_default(image: Image) -> None:
-    """The image exposes the official ports, has the core that was asked for, and compiles it by default."""
-    assert set(image.settings["ExposedPorts"]) == {"4222/tcp", "8222/tcp", "6222/tcp"}
+def test_image_exposes_no_route_port_and_compiles_the_core_by_default(image: Image) -> None:
+    """The image has a volume, no route port and the core that was asked for, which is compiled by default."""
+    assert set(image.settings["ExposedPorts"]) == {"4222/tcp", "8222/tcp"}
+    assert set(image.settings["Volumes"]) == {"/tmp/nats"}
     assert "\nARG REFJS_CORE=compiled\n" in (ROOT / "Dockerfile").read_text()
     assert f"core {'compiled' if CORE == 'compiled' else 'interpreted'}" in run_to_end(image, "refjs --version")
     for store in STORES:
@@ -86,7 +87,7 @@ def test_default_config_listens_on_the_exposed_ports(image: Image, command: str)
     """Both official paths hold a configuration that listens on the exposed ports."""
     with Container(image, command) as container:
         assert "Listening for client connections on 0.0.0.0:4222" in container.log
-        container.run_script("nc -z localhost 4222 && nc -z localhost 6222")
+        container.run_script("nc -z localhost 4222 && ! nc -z localhost 6222")
         check_health(container)
 
 
@@ -107,6 +108,7 @@ def test_entrypoint_reads_a_mounted_config_and_handles_signals(image: Image, con
 def test_compose_command_serves_jetstream_and_keeps_data_on_restart(image: Image, user: str) -> None:
     """A typical command serves JetStream and health checks, and keeps its data across a restart, as any user."""
     with Container(image, "-js -sd /data -m 8222", user=user) as container:
+        assert "Listening for client connections on 0.0.0.0:4222" in container.log
         assert publish(container) == 1
         check_health(container)
         container.restart()

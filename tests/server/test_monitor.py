@@ -96,9 +96,13 @@ def test_pages_of_the_process() -> None:
 def exchange(data: bytes, *, stays: bool = False) -> bytes:
     """Return the monitor's response to ``data`` until it closes. With ``stays``, the client keeps its side open."""
 
+    pages = monitor()[0]
+
     async def main() -> bytes:
         server = await asyncio.start_server(
-            partial(monitor_http.serve_connection, monitor()[0].handle_monitoring_request), "127.0.0.1", 0
+            partial(monitor_http.serve_connection, lambda target, _host: pages.handle_monitoring_request(target)),
+            "127.0.0.1",
+            0,
         )
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(data)

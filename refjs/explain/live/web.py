@@ -69,7 +69,9 @@ def _answer_request(source: PageSource, name: str, request: Json) -> Json:
 
 async def _serve_http(api: _ReadOnlyApi, listener: socket.socket) -> None:
     mount = HttpApi(api, "", is_local_only=True, body_max=_BODY_MAX)
-    server = await asyncio.start_server(partial(serve_connection, lambda _: _REDIRECT, mount=mount), sock=listener)
+    server = await asyncio.start_server(
+        partial(serve_connection, lambda _target, _host: _REDIRECT, mount=mount), sock=listener
+    )
     await server.serve_forever()
 
 

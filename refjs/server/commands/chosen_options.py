@@ -15,6 +15,7 @@ from refjs.server.commands.flags import Values
 from refjs.server.settings.unsupported import Tolerance, check_support
 from refjs.server.settings.urls import parse_url, redact_url
 from refjs.support.release_names import parse_release
+lazy from refjs.server import hosts
 lazy from refjs.server.layers import tls
 lazy from refjs.server.settings import top
 
@@ -47,7 +48,7 @@ def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
     if " " in texts.get("server_name", ""):
         raise ConfigError("server name cannot contain spaces")
     if flags.default_host:
-        base = with_default_host(base, flags.default_host)
+        base = hosts.with_default_host(base, flags.default_host)
     try:
         release = parse_release(texts["release"]) if "release" in texts else base.release
     except ValueError as error:
@@ -83,17 +84,6 @@ def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
         tls=_apply_tls_flags(flags, base.tls),
         cluster=_apply_cluster_flags(flags, base.cluster),
         not_served=base.not_served + tuple(NotServed(f"-{spelling}") for spelling in flags.not_served),
-    )
-
-
-def with_default_host(options: ServerOptions, host: str) -> ServerOptions:
-    """Return ``options`` with ``host`` for the client, WebSocket and leaf node listeners that ask for any address."""
-    websocket, leafnodes = options.websocket, options.leafnodes
-    return replace(
-        options,
-        host=host if options.host == ANY_HOST else options.host,
-        websocket=replace(websocket, host=host) if websocket and websocket.host == ANY_HOST else websocket,
-        leafnodes=replace(leafnodes, host=host) if leafnodes and leafnodes.host == ANY_HOST else leafnodes,
     )
 
 

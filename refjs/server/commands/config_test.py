@@ -12,6 +12,7 @@ from refjs.conf.options import ServerOptions
 from refjs.conf.values import ConfigError
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
+from refjs.server.hosts import choose_hosts, choose_hosts_for_reload
 from refjs.server.listen import StartError
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.operators import with_trusted_operators
@@ -38,7 +39,8 @@ def check_config(flags: Values) -> tuple[str, int]:
     if other:
         said.append(f"configuration file {other} can be reloaded")
         try:
-            check_and_describe_changes(options, new)
+            running = choose_hosts(options)
+            check_and_describe_changes(running, choose_hosts_for_reload(running, new))
         except ConfigError as error:
             return str(error), _RESTART_NEEDED
     return "\nnats-server: ".join(said), _VALID

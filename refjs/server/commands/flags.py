@@ -39,7 +39,12 @@ class Flag(NamedTuple):
 
 
 _SERVER: Final = (
-    Flag(("a", "net", "addr"), Kind.TEXT, "host", "listen on this address (default 0.0.0.0)"),
+    Flag(
+        ("a", "net", "addr"),
+        Kind.TEXT,
+        "host",
+        "listen on this address (default 127.0.0.1; with a login or a cluster, 0.0.0.0)",
+    ),
     Flag(("p", "port"), Kind.NUMBER, "port", f"listen on this port (default {DEFAULT_PORT}; -1 picks a free port)"),
     Flag(("n", "name", "server_name"), Kind.TEXT, "name", "set the server name (default: the server ID)"),
     Flag(("m", "http_port"), Kind.NUMBER, "port", "serve HTTP monitoring on this port"),
@@ -152,7 +157,7 @@ class Values:
         self.last_name = ""
         """The canonical name of the last flag on the command line."""
         self.default_host = ""
-        """If it is set, the address of the listeners that would otherwise listen on all interfaces."""
+        """If it is set, the address of the listeners that have none or ask for all interfaces."""
         self.tls_optional = False
         """Whether client certificates are optional. A certificate that a client does present is still verified."""
 
@@ -222,6 +227,11 @@ def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
         if not flag.purpose and value not in _OFF:
             values.not_served.append(spelling)
     return values, rest
+
+
+def is_flag_name(word: str) -> bool:
+    """Return whether a word of the command line is the name of a flag, without a value."""
+    return word.startswith("-") and word.lstrip("-") in _BY_NAME
 
 
 def usage() -> str:

@@ -125,8 +125,13 @@ async def _run_and_exit(main: Coroutine[None, None, int]) -> int:
     os._exit(code)
 
 
-async def run_server(server: Server, flags: Values, started: Callable[[], None] = lambda: None) -> int:
-    """Run ``server`` until a signal or an error stops it. ``started`` is called after its ports are open."""
+async def run_server(
+    server: Server, flags: Values, started: Callable[[], None] = lambda: None, *, outlives_failure: bool = False
+) -> int:
+    """Run ``server`` until a signal or an error stops it. ``started`` is called after its ports are open.
+
+    With ``outlives_failure``, only a signal ends the call, because the process also runs other servers.
+    """
     log = server.log
     server.met = partial(_tune_memory_on_first_client, server)
     try:
@@ -141,7 +146,9 @@ async def run_server(server: Server, flags: Values, started: Callable[[], None] 
     write_ports_file(server)
     log.write_info("Server is ready")
     try:
-        await asyncio.wait((ended, server.failure), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(
+            [ended] if outlives_failure else [ended, server.failure], return_when=asyncio.FIRST_COMPLETED
+        )
         if server.failure.done():
             return _log_fatal_error(server.failure, log)
         log.write_info("Initiating Shutdown...")

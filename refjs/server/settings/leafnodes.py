@@ -7,7 +7,6 @@ import re
 from typing import Final
 
 from refjs.conf.options import LeafConfig, LeafRemote, LeafUser
-from refjs.conf.ports import ANY_HOST
 from refjs.conf.values import Location, Value
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
 from refjs.core.account.config import UserConfig
@@ -40,7 +39,7 @@ def parse_leafnodes_block(value: Value | None, notes: Notes) -> LeafConfig | Non
     dial_timeout = block.take_positive_duration("dial_timeout", default=0)
     write_timeout(block)
     config = LeafConfig(
-        host=where.host or ANY_HOST,
+        host=where.host or "",
         port=where.port,
         advertise=block.take_string("advertise", "leafnode_advertise"),
         no_advertise=block.take_bool("no_advertise"),

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from refjs.conf.options import MonitorConfig, WebSocketConfig
-from refjs.conf.ports import ANY_HOST
 from refjs.conf.values import Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
@@ -48,7 +47,7 @@ def parse_websocket_config(value: Value | None, notes: Notes) -> tuple[WebSocket
     credentials = _parse_websocket_authorization(block)
     no_tls = block.take_bool("no_tls")
     config = WebSocketConfig(
-        host=where.host or ANY_HOST,
+        host=where.host or "",
         port=where.port,
         advertise=block.take_string("advertise"),
         tls=parse_tls_config(block.take_field("tls"), notes),

@@ -15,7 +15,7 @@ from refjs.conf.options import (
     ServerOptions,
 )
 from refjs.conf.parser import encoding_hint, parse_file
-from refjs.conf.ports import ANY_HOST, DEFAULT_PORT
+from refjs.conf.ports import DEFAULT_PORT
 from refjs.conf.values import ConfigError, Location, Value
 from refjs.core.account.config import (
     GLOBAL,
@@ -95,7 +95,7 @@ def _parse_server_options(values: dict[str, Value], path: str, notes: Notes) -> 
     socket, no_tls = parse_websocket_config(block.take_field("websocket", "ws"), notes)
     record_unsupported_settings(block)
     options = ServerOptions(
-        host=where.host or ANY_HOST,
+        host=where.host or "",
         port=where.port or DEFAULT_PORT,
         name=_parse_server_name(block),
         jetstream=js.enabled,

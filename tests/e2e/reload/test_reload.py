@@ -107,7 +107,7 @@ REFUSED = [
     ("", 'default_js_domain {"$G": b}'),
     ("", "allow_non_tls: true"),
     ("", "logfile_size_limit: 5MB"),
-    ("", "leafnodes {port: -1}"),
+    ("", 'leafnodes {listen: "127.0.0.1:-1"}'),
     ("leafnodes {port: -1}", "leafnodes {port: -1, no_advertise: true}"),
     ("", "jetstream {store_dir: s1, domain: x}"),
     ("", f"accounts {{A {{}}}}\nauthorization {{auth_callout {{issuer: {account_key().public}, account: A}}}}"),

@@ -14,6 +14,8 @@ from typing import Final
 
 import pytest
 
+from refjs.core.broker.monitoring.pages import COUNTED, COUNTED_IF_READABLE
+from refjs.core.broker.monitoring.requests import _OF_ACCOUNTS, _OF_SERVERS
 from refjs.server.commands.command_line import Approve, Refuse, ShowUsage, parse_command_line
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer
@@ -25,7 +27,6 @@ from tests.server.planted_secrets.generator import (
 )
 from tests.support.waiting import until
 
-_PAGES: Final = ("varz", "connz", "routez", "leafz", "gatewayz", "subsz", "jsz", "accountz", "accstatz", "healthz")
 _RELOAD_ENDS: Final = re.compile("Reloaded server configuration|Failed to reload server configuration")
 _CALLOUT_REQUEST: Final = re.compile(r"MSG \$SYS\.REQ\.USER\.AUTH .*\n.*\n")
 """The one message that must carry a client's password, to the service that checks it."""
@@ -89,8 +90,12 @@ def _read_until_pong(connection: socket.socket, sent: str) -> str:
 
 
 def _read_pages(server: RefjsServer) -> list[str]:
-    pages = []
-    for page in _PAGES:
+    """Return the index page, and every page to which it links."""
+    with urllib.request.urlopen(server.monitor_url, timeout=30) as answer:
+        pages = [answer.read().decode()]
+    names = re.findall("href=/([^>]+)>", pages[0])
+    assert {*COUNTED, *COUNTED_IF_READABLE, "debug/vars"} <= set(names)
+    for page in names:
         for query in ("", "?auth=1&subs=detail&state=any&accounts=1&config=1&acc=user"):
             try:
                 with urllib.request.urlopen(f"{server.monitor_url}/{page}{query}", timeout=30) as answer:
@@ -99,6 +104,17 @@ def _read_pages(server: RefjsServer) -> list[str]:
                 with error:
                     pages.append(error.read().decode())
     return pages
+
+
+def _send_system_requests(connection: socket.socket) -> list[str]:
+    """Send every request about a server or an account, and return what the connection receives."""
+    subjects = [f"SERVER.PING.{name}" for name in _OF_SERVERS]
+    subjects += [f"ACCOUNT.{account}.{name}" for account in ("user", "$G") for name in _OF_ACCOUNTS]
+    return [
+        _read_until_pong(connection, f"PUB $SYS.REQ.{subject} reply {len(body)}\r\n{body}\r\n")
+        for subject in (*subjects, "SERVER.PING", "USER.INFO")
+        for body in ("", '{"auth":true,"state":2}')
+    ]
 
 
 def _reload(server: RefjsServer, text: str) -> None:
@@ -126,10 +142,7 @@ def test_running_server_shows_no_secret(login: str, flags: str) -> None:
             subscribe = "SUB > 1\r\n" if len(clients) == 1 else ""
             outputs.append(_read_until_pong(clients[-1], f"CONNECT {json.dumps(fields)}\r\n{subscribe}"))
         assert "PONG" in outputs[0], outputs[0]
-        body = '{"auth":true,"state":2}'
-        for page in _PAGES:
-            request = f"PUB $SYS.REQ.SERVER.PING.{page.upper()} reply {len(body)}\r\n{body}\r\n"
-            outputs.append(_read_until_pong(clients[0], request))
+        outputs += _send_system_requests(clients[0])
         outputs += _read_pages(hub) + _read_pages(leaf)
         clients[1].close()
         for name, accepted in list(deployment.words.items()):
@@ -146,6 +159,30 @@ def test_running_server_shows_no_secret(login: str, flags: str) -> None:
 
     assert "- [CONNECT" in outputs[-2]
     assert secrets.find_leaks(_CALLOUT_REQUEST.sub("", "\n".join(outputs))) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("login", ["--pass", "--auth"])
+def test_running_server_shows_no_secret_from_its_flags(login: str) -> None:
+    """A value is secret after a space or an equals sign, and even if it looks like a flag."""
+    secrets = Secrets(4)
+    password, route, admin = (f"-{secrets.draw_word(kind)}" for kind in (login, "route", "admin"))
+    url = f"nats://route:{route}@127.0.0.1:{free_ports(1)[0]}"
+    if login == "--pass":
+        config = f'accounts {{ SYS {{ users: [{{ user: admin, password: "{admin}" }}] }} }}, system_account: SYS'
+        flags, fields = ["--user", "user", login, password], {"user": "admin", "pass": admin}
+    else:
+        config, flags, fields = "", [f"{login}={password}"], {"auth_token": password}
+    flags += ["-DVV", "-m", "-1", "--cluster", url, f"--routes={url}"]
+    with (
+        RefjsServer(*flags, config=config, jetstream=False) as server,
+        socket.create_connection((server.host, server.port), 30) as client,
+    ):
+        outputs = [_read_until_pong(client, f"CONNECT {json.dumps(fields)}\r\nSUB > 1\r\n")]
+        outputs += [*_send_system_requests(client), *_read_pages(server), server.log]
+
+    assert "PONG" in outputs[0]
+    assert secrets.find_leaks("\n".join(outputs)) == []
 
 
 def _check_text(server: RefjsServer, text: str) -> str:

@@ -31,6 +31,7 @@ _EVERY_BLOCK: Final = ServerOptions(
 _NOT_DRAWN: Final = {
     "no file sets it": (
         "log_json",
+        "is_private",
         "release",
         "config_file",
         "config_warnings",

@@ -56,7 +56,7 @@ def finish_bcrypt_check_now(verdict: Verdict, crypto: Crypto) -> Admitted | Logi
     return verdict
 
 
-def _has_only_system_users(security: SecurityConfig) -> bool:
+def has_only_system_users(security: SecurityConfig) -> bool:
     """Return whether all configured users belong to the system account (PRO-ACC-015).
 
     If only the system account has users, clients may connect without credentials.
@@ -149,7 +149,7 @@ class StaticUsers(Authenticator):
         self._anonymous = self._users.get(anonymous) or self._keys.get(anonymous)
         self.required = bool(self._users or self._keys or security.token)
         self.announced = self.required and self._anonymous is None
-        if self.announced and _has_only_system_users(security):
+        if self.announced and has_only_system_users(security):
             self._anonymous = _User(GLOBAL, UserConfig(_ANYBODY), None)
         self.nonce = bool(self._keys)
 
