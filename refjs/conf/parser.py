@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, final
 
 from refjs.conf.lexer import tokenize
 from refjs.conf.tokens import Kind, Token
-from refjs.conf.values import ConfigError, Content, Date, Location, Value
+from refjs.conf.values import ConfigError, Content, Date, Location, ScaledInteger, Value
 
 _SUFFIXES: Final = "kmgtpe"
 _DIGITS: Final = re.compile("[0-9]+")
@@ -244,7 +244,11 @@ def _parse_integer(text: str) -> int:
         digits = digits[:-1]
     if len(digits) > 20 or not -_INT64_LIMIT <= int(digits) < _INT64_LIMIT:  # noqa: PLR2004 - max int64 length
         raise ConfigError(f"integer '{digits}' is out of the range")
-    return (int(digits) * scale + _INT64_LIMIT) % (2 * _INT64_LIMIT) - _INT64_LIMIT
+    if scale == 1:
+        return int(digits)
+    number = ScaledInteger((int(digits) * scale + _INT64_LIMIT) % (2 * _INT64_LIMIT) - _INT64_LIMIT)
+    number.text = text
+    return number
 
 
 def _parse_date(text: str) -> Date:

@@ -29,6 +29,13 @@ class Date(NamedTuple):
 
 
 @final
+class ScaledInteger(int):
+    """An integer with a size suffix. It keeps its text, because a duration setting reads ``2m`` as two minutes."""
+
+    text: str
+
+
+@final
 class Value:
     """A configuration value and its source location.
 

@@ -483,3 +483,26 @@ def test_tilde_and_variables_are_expanded_in_a_credentials_path(
     config = read(tmp_path / "a.conf", 'leafnodes { remotes: [{url: "nats://a", creds: "~/$SITE.creds"}] }').leafnodes
     assert config is not None
     assert config.remotes[0].credentials == str(tmp_path / "east.creds")
+
+
+@pytest.mark.req("CFG-GRM-007")
+@pytest.mark.parametrize("frame", BLOCKS)
+def test_no_setting_reads_a_size_suffix_as_millions_of_seconds(tmp_path: Path, frame: str) -> None:
+    """Wherever a number counts seconds, ``2m`` is two minutes, also through a variable, and ``2k`` is refused."""
+
+    def describe(key: str, value: str) -> str:
+        try:
+            options = read(
+                tmp_path / "server.conf", ("TWO: 2m\n" if "$" in value else "") + frame.format(f"{key}: {value}")
+            )
+        except ConfigError:
+            return ""
+        return repr(replace(options, config_digest="", config_warnings="", not_served=()))
+
+    for key in BLOCKS[frame].split():
+        assert str(2000 * SECOND) not in describe(key, "2k"), key
+        for value in ("2m", "$TWO"):
+            unquoted = describe(key, value)
+            assert str(2_000_000 * SECOND) not in unquoted, key
+            if str(2_000_000 * SECOND) in describe(key, "2000000"):
+                assert str(120 * SECOND) in unquoted, key

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Final, assert_never, final
 
 from refjs.conf.options import NotServed
-from refjs.conf.values import Content, Date, Location, Value
+from refjs.conf.values import Content, Date, Location, ScaledInteger, Value
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
@@ -200,7 +200,7 @@ class Block:
         found = self.pop_field_with_name(*names)
         if found is None:
             return default
-        name, value = called or found[0], found[1]
+        name, value = called or found[0], quote_scaled_integer(found[1])
         if isinstance(value.content, str):
             duration = parse_duration(value.content)
             if duration is not None:
@@ -231,6 +231,7 @@ class Block:
         value = self.take_field(name)
         if value is None:
             return default, None
+        value = quote_scaled_integer(value)
         match value.content:
             case bool() | list() | dict() | Date():
                 self.add_error(value, f"error parsing {where} config, '{name}' wrong type")
@@ -301,6 +302,11 @@ class Block:
             else:
                 self.add_error(item, wrong_type_message(item, "string"))
         return tuple(found)
+
+
+def quote_scaled_integer(value: Value) -> Value:
+    """Return a duration setting as if ``2m`` had quotes. As a number, it would be 23 days (CFG-GRM-007)."""
+    return Value(value.content.text, value.location) if isinstance(value.content, ScaledInteger) else value
 
 
 def iter_map_entries(value: Value) -> Iterator[tuple[str, Value]]:

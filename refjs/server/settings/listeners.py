@@ -16,6 +16,7 @@ from refjs.server.settings.block import (
     go_type_name,
     invalid_duration_message,
     iter_map_entries,
+    quote_scaled_integer,
     wrong_type_message,
 )
 from refjs.server.settings.tls import parse_tls_config
@@ -86,10 +87,10 @@ def _parse_websocket_authorization(outer: Block) -> _Credentials:
         outer.add_error(value, wrong_type_message(value, MAP))
         return _Credentials()
     block = Block(value, outer.notes)
-    limit = block.take_field("timeout")
-    seconds: Nanos = 0
+    limit, seconds = block.peek_field("timeout"), 0
     if limit is not None and isinstance(limit.content, int | float) and not isinstance(limit.content, bool):
-        seconds = int(limit.content * SECOND)
+        seconds = block.take_timeout("timeout", 0, where="websocket authorization")[0]
+    block.take_field("timeout")  # nats-server ignores a value of any other type.
     found = _Credentials(
         block.take_string("user", "username"),
         block.take_string("pass", "password"),
@@ -104,6 +105,7 @@ def _parse_handshake_timeout(block: Block) -> Nanos:
     value = block.take_field("handshake_timeout")
     if value is None:
         return _HANDSHAKE_TIMEOUT
+    value = quote_scaled_integer(value)
     match value.content:
         case bool():
             pass
