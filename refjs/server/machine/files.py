@@ -101,8 +101,6 @@ class FileDisk:
             raise DiskError(f"could not create storage directory - {why}") from error
         if not os.access(root, os.W_OK | os.X_OK):
             raise DiskError("storage directory is not writable")
-        self.is_locked = True
-        """Whether the store directory is locked. Some file systems do not support locks."""
         self._lock = self._lock_store_directory()
         try:
             self._syncs = StoreSyncs(root, self._lock)
@@ -442,17 +440,16 @@ class FileDisk:
         with convert_os_to_disk_errors("lock", path):
             descriptor = open_file(path, os.O_RDWR | os.O_CREAT)
             if not POSIX:
-                self.is_locked = False
                 return descriptor
             import fcntl  # noqa: PLC0415 - not available on Windows
 
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError as error:
-                if error.errno in _NO_LOCKS:
-                    self.is_locked = False
-                    return descriptor
                 os.close(descriptor)
+                if error.errno in _NO_LOCKS:
+                    why = "so a second server could overwrite it; enable locks on its file system, or use another one"
+                    raise DiskError(f"store directory {self.root} cannot be locked, {why}") from error
                 if error.errno in _LOCKED:
                     raise DiskError(f"store directory {self.root} is in use by another server") from error
                 raise

@@ -14,21 +14,22 @@ from refjs.server.listen import StartError
 
 _NAMES_SHOWN: Final = 3
 _HOW_TO_MIGRATE: Final = (
-    "to migrate, run `nats backup account DIR` against nats-server, start refjs with another store directory, and run "
-    "`nats backup restore account DIR`"
+    "to migrate, run `nats backup account DIR -s NATS_SERVER_URL`, start refjs with another store directory (-sd), and "
+    "run `nats backup restore account DIR -s REFJS_URL`"
 )
 
 
-def nats_server_data_warning(root: Path) -> str:
+def nats_server_data_warning(root: Path, store: Path | None = None) -> str:
     """Return a warning if ``root`` holds data of both servers, or an empty string if it has none of nats-server's.
 
     Raise ``StartError`` if it holds only nats-server's data, because refjs would look like an empty server.
+    ``store`` is the directory that refjs serves, if that is not ``root``.
     """
     found = describe_nats_server_data(root)
     if not found:
         return ""
     text = f"store directory {go_quote(str(root))} holds {found}, which refjs cannot read"
-    if has_refjs_data(root):
+    if has_refjs_data(root) or (store is not None and has_refjs_data(store)):
         return f"JetStream {text}; refjs serves only its own streams; {_HOW_TO_MIGRATE}"
     raise StartError(f"Can't start JetStream: {text}; {_HOW_TO_MIGRATE}; no file was changed")
 

@@ -17,26 +17,34 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from refjs.core.storage.store_format import MARKERS
 from refjs.core.types.log_line import Level
 from refjs.core.types.quoting import go_quote
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import LOCK
 from refjs.server.machine.syncs import DIRECTORY_MODE, list_same_device_parents, open_file, sync_path
-from refjs.server.store.foreign import describe_nats_server_data, has_refjs_data, is_account_of_nats_server
+from refjs.server.store.foreign import has_refjs_data, is_account_of_nats_server, nats_server_data_warning
 
 _STAGING: Final = "jetstream.moving"
+_FORMER_FORMAT: Final = 10
+"""The store format of 0.5.0, the last version that used the temporary directory by default."""
 
 
 def move_former_store(former: Path, store: Path, log: Log) -> None:
-    """Move the files of refjs from ``former`` to ``store``, if it is safe. Raise ``StartError`` if the move fails."""
+    """Move the files of refjs from ``former`` to ``store``, unless a later version has used them.
+
+    Raise ``StartError`` if the move fails, or if this server may own ``former`` and would serve something else.
+    """
     if former == store or not _is_own_directory(former):
         return
     old, new, listing = go_quote(str(former)), go_quote(str(store)), store.with_name("moved-files.json")
-    if found := describe_nats_server_data(former):
-        log.write(Level.WARN, f"JetStream does not serve {found} in {old}; refjs stores its own streams in {new}")
+    if warning := nats_server_data_warning(former, store):
+        log.write(Level.WARN, warning)
     try:
-        if not has_refjs_data(former) and not listing.exists():
+        # A server whose former store is empty must not serve the streams that another server has moved.
+        is_claimed = has_refjs_data(former) or ((former / LOCK).exists() and has_refjs_data(store))
+        if not (is_claimed or listing.exists()) or _was_chosen_explicitly(former):
             return
         with _lock_store(former):
             files = _describe_files(former)
@@ -49,13 +57,20 @@ def move_former_store(former: Path, store: Path, log: Log) -> None:
                     with suppress(PermissionError):  # A directory above the home directory need not be readable.
                         sync_path(directory)
                 _delete_store(former)
-            elif has_refjs_data(former):
-                log.write(Level.WARN, f"JetStream ignores the store in {old}, because {new} holds another one")
+            elif is_claimed:
+                choice = f"choose one with `-sd {former.parent}` or `-sd {store.parent}`, or delete the other"
+                raise StartError(f"Can't start JetStream: both {old} and {new} hold a store; {choice}")
             listing.unlink(missing_ok=True)
     except OSError as error:
         why = (error.strerror or "a file cannot be copied").lower()
         text = f"cannot move the store from {old} to {new}: {why}; to use it where it is, pass `-sd {former.parent}`"
         raise StartError(f"Can't start JetStream: {text}") from error
+
+
+def _was_chosen_explicitly(former: Path) -> bool:
+    """Return whether a version that has another default directory has used ``former``, because of ``-sd``."""
+    formats = [each.name.rpartition("~")[2] for each in (former / MARKERS).glob("log~*")]
+    return any(each.isdecimal() and int(each) > _FORMER_FORMAT for each in formats)
 
 
 def _is_own_directory(former: Path) -> bool:

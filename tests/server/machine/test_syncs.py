@@ -87,12 +87,16 @@ def test_unsupported_directory_sync_is_not_an_error(tmp_path: Path, fail_once: C
 
 @pytest.mark.parametrize(
     ("number", "said"),
-    [(errno.EWOULDBLOCK, "is in use by another server"), (errno.EIO, r"lock .*/.lock: input/output error")],
+    [
+        (errno.EWOULDBLOCK, "is in use by another server"),
+        (errno.EIO, r"lock .*/.lock: input/output error"),
+        *((number, "cannot be locked") for number in (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP)),
+    ],
 )
 def test_lock_failure_reports_its_reason(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, said: str
 ) -> None:
-    """The error blames another server only if another process holds the lock."""
+    """A store opens only with a lock. The error blames another server only if another process holds the lock."""
 
     def refuse(_descriptor: int, _operation: int) -> None:
         raise OSError(number, os.strerror(number))
@@ -100,19 +104,6 @@ def test_lock_failure_reports_its_reason(
     monkeypatch.setattr(fcntl, "flock", refuse)
     with pytest.raises(DiskError, match=said):
         FileDisk(tmp_path)
-
-
-def test_store_works_on_a_file_system_without_locks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without locks the store works, and reports that it is not protected from a second server."""
-
-    def refuse(_descriptor: int, _operation: int) -> None:
-        raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
-
-    monkeypatch.setattr(fcntl, "flock", refuse)
-    disk = FileDisk(tmp_path)
-    disk.append("log", b"one")
-    assert (disk.is_locked, disk.read("log")) == (False, b"one")
-    disk.close()
 
 
 def test_store_files_are_private_to_the_user(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from typing import Any, Final
 import pytest
 
 from refjs.conf.options import ServerOptions
+from refjs.core.storage.store_format import FORMAT, MARKERS
 from refjs.server.default_store import find_jetstream_dir
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
@@ -38,10 +39,12 @@ def use_directories(root: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, 
 
 
 def create_stream(store: Path, name: str) -> None:
+    """Create a stream, and mark the store as one of 0.5.0."""
     with closing(FileDisk(store)) as disk:
         client = connect(VirtualServer(disk=disk))
         ask(client, f"STREAM.CREATE.{name}", {"name": name})
         client.send(b"PUB %b 1\r\nx\r\n" % name.encode())
+    (store / MARKERS / f"log~{FORMAT}").rename(store / MARKERS / "log~10")
 
 
 def read_files(store: Path) -> dict[Path, bytes]:
@@ -96,7 +99,7 @@ def test_move_continues_after_a_crash_at_any_step(
                 pass
             else:
                 break
-        assert "ignores" not in start()
+        start()
         assert read_files(store) == files
         assert set(read_files(former)) <= {Path(".lock")}
     assert 20 < calls < 999
@@ -131,14 +134,45 @@ def test_store_of_another_user_stays(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert (read_files(former), list(read_files(store))) == (files, [Path(".lock")])
 
 
-def test_second_former_store_replaces_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a rollback, both stores keep their files, and the log says which one is served."""
-    former, store = use_directories(tmp_path, monkeypatch)
+@pytest.mark.parametrize("has_stream", [True, False])
+def test_server_with_another_temporary_directory_does_not_serve_the_moved_store(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, has_stream: bool
+) -> None:
+    """Both stores keep their files, the error says how to choose one, and the first server still starts."""
+    _, store = use_directories(tmp_path, monkeypatch)
     start()
-    create_stream(former, "T")
-    before = read_files(former), read_files(store)
-    assert "ignores the store in" in start()
-    assert (read_files(former), read_files(store)) == before
+    second = tmp_path / "second/nats/jetstream"
+    FileDisk(second).close()
+    if has_stream:
+        create_stream(second, "T")
+    before = read_files(second), read_files(store)
+    with monkeypatch.context() as patch:
+        patch.setenv("TMPDIR", str(tmp_path / "second"))
+        with pytest.raises(StartError, match=f"`-sd {second.parent}` or `-sd {store.parent}`"):
+            start()
+    start()
+    assert (read_files(second), read_files(store)) == before
+
+
+def test_store_that_a_later_version_uses_with_sd_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its server would otherwise start empty the next time."""
+    former, store = use_directories(tmp_path, monkeypatch)
+    (former / MARKERS / "log~10").rename(former / MARKERS / "log~11")
+    files = read_files(former)
+    start()
+    assert (read_files(former), list(read_files(store))) == (files, [Path(".lock")])
+
+
+@pytest.mark.req("CFG-JS-010")
+def test_default_store_of_nats_server_stops_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """refjs would look like the same server without its streams. It creates no file."""
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    (tmp_path / "nats/jetstream/$G/streams/ORDERS/msgs").mkdir(parents=True)
+    before = sorted(tmp_path.rglob("*"))
+    with pytest.raises(StartError, match=r"ORDERS.*to migrate"):
+        start()
+    assert sorted(tmp_path.rglob("*")) == before
 
 
 def test_full_disk_leaves_the_former_store_intact(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
