@@ -1,36 +1,30 @@
-"""``python -m tests.growth``: judge all cases of growth, or a sample. Exit with 1 if something has grown."""
+"""``python -m tests.growth``: judge a sample of the cases of growth. Exit with 1 if something has grown."""
 
 from __future__ import annotations
 
 import argparse
-import random
-import re
 import sys
-from itertools import groupby
 
-from tests.growth.judge import SIZE, judge_cases, list_cases
+from tests.growth.judge import SIZE, draw_cases, judge_cases
 
 
 def main() -> int:
     """Print each finding, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.growth")
     parser.add_argument("pattern", nargs="?", default="", help="a regular expression that selects cases by their names")
-    parser.add_argument("--count", type=int, help="judge only this many random cases")
+    parser.add_argument("--count", type=int, default=100, help="the number of cases (default: %(default)s)")
+    parser.add_argument("--per-state", type=int, default=10, help="the cases that share a state (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--size", type=int, default=SIZE, help="the size of the smaller state")
     options = parser.parse_args()
-    cases = [case for case in list_cases() if re.search(options.pattern, str(case))]
-    if options.count is not None:
-        drawn = set(random.Random(options.seed).sample(cases, min(options.count, len(cases))))
-        cases = [case for case in cases if case in drawn]
-    failed = 0
-    for setup, group in groupby(cases, key=lambda case: case.setup):
-        for case, findings in judge_cases(setup, [each.operation for each in group], options.size):
-            failed += bool(findings)
+    judged = failed = 0
+    for setup, operations in draw_cases(options.seed, options.count, options.per_state, options.pattern):
+        for case, findings in judge_cases(setup, operations, options.size):
+            judged, failed = judged + 1, failed + bool(findings)
             for finding in findings:
                 print(f"{case}: {finding}", flush=True)
-    print(f"{len(cases) - failed} passed, {failed} failed")
-    return 1 if failed or not cases else 0
+    print(f"{judged - failed} passed, {failed} failed")
+    return 1 if failed or not judged else 0
 
 
 if __name__ == "__main__":

@@ -1,25 +1,29 @@
 """Plays an operation on a state of one size and on a state of ten times that size, and compares the costs.
 
 The limits of a turn and the sizes of pages are shrunk, so that the smaller state already fills a turn. The judge sees
-the lines of Python that run and the memory that is allocated. It does not see the work inside one call of a built-in
-function, such as a copy of a list, unless that call allocates more than ``_TABLE_ENTRY`` bytes per item.
+the lines of Python that run, the memory that is allocated, and the index pages that are loaded or written. It does not
+see the work inside one call of a built-in function, such as a copy of a list, unless that call allocates more than
+``_TABLE_ENTRY`` bytes per item.
 """
 
 from __future__ import annotations
 
 import multiprocessing
+import random
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from itertools import product
+from itertools import combinations, product
 from typing import Final
 from unittest.mock import patch
 
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import MILLISECOND
-from tests.growth.operations import OPERATIONS
+from tests.growth.operations import OPERATIONS, Operation
 from tests.growth.servers import Cost
+from tests.growth.settings import SETTINGS
 from tests.growth.states import BODY_SIZE, DIRECTIONS, Setup, State
 
 SIZE: Final = 300
@@ -64,6 +68,10 @@ _TABLE_ENTRY: Final = 100
 """The bytes per item with which a hash table is enlarged, or a checkpoint is joined and checksummed."""
 _COPIES: Final = 6
 """How often a message for a client is copied while it is encoded and framed."""
+_PASSES: Final = 12
+"""How often an operation may load or write each index page."""
+_PAGES_PER_TURN: Final = 40
+"""The pages that one read of 20 publishes can need: each may load one page and evict another."""
 _AFTERMATH: Final = 20 * MILLISECOND
 """The time after an operation in which the followers and the chores that it has left must be quick too."""
 _LONGEST: Final = "the longest turn grew"
@@ -77,20 +85,42 @@ class Case:
     operation: str
 
     def __str__(self) -> str:
-        setup = self.setup
-        return f"{self.operation} | {setup.direction} | R{setup.replicas} {setup.storage} {setup.retention}"
+        return f"{self.operation} | {self.setup}"
 
 
-def list_cases() -> list[Case]:
-    """Return every case. Cases with the same setup are adjacent."""
-    setups = [Setup(*each) for each in product(DIRECTIONS, (1, 3), ("file", "memory"), ("limits", "interest"))]
-    return [
-        Case(setup, name)
-        for setup in setups
-        for name, operation in OPERATIONS.items()
-        if (setup.replicas > 1 or not (operation.needs_cluster or setup.direction == "tail"))
-        and (setup.retention == "limits" or not operation.needs_limits)
+def draw_cases(seed: int, count: int, per_state: int, pattern: str = "") -> Iterator[tuple[Setup, list[str]]]:
+    """Yield random setups with up to ``per_state`` operations each, until ``count`` cases have matched ``pattern``."""
+    rng, wanted = random.Random(seed), re.compile(pattern)
+    directions = [*combinations(DIRECTIONS, 1), *combinations(DIRECTIONS, 2)]
+    setups = [
+        Setup(*each) for each in product(directions, (1, 3), ("file", "memory"), ("limits", "interest"), SETTINGS)
     ]
+    rng.shuffle(setups)
+    for setup in filter(_is_possible, setups):
+        names = [
+            name for name, each in OPERATIONS.items() if _applies(each, setup) and wanted.search(f"{name} | {setup}")
+        ]
+        if drawn := rng.sample(names, min(len(names), per_state, count)):
+            yield setup, drawn
+        count -= len(drawn)
+        if not count:
+            return
+
+
+def _is_possible(setup: Setup) -> bool:
+    if "keys" in setup.directions and {"messages", "bytes", "ids", "ttls", "pending"} & {*setup.directions}:
+        return False  # A bucket would keep only the last of their messages.
+    if setup.settings == "compression" and setup.storage == "memory":
+        return False
+    return setup.replicas > 1 or "tail" not in setup.directions
+
+
+def _applies(operation: Operation, setup: Setup) -> bool:
+    return (
+        (setup.replicas > 1 or not operation.needs_cluster)
+        and (setup.retention == "limits" or not operation.needs_limits)
+        and operation.needs_direction in ("", *setup.directions)
+    )
 
 
 def judge_cases(setup: Setup, operations: Sequence[str], size: int = SIZE) -> Iterator[tuple[Case, list[str]]]:
@@ -118,8 +148,11 @@ def _judge_operation(name: str) -> tuple[list[str], int]:
         small, large = (_measure_operation(state, name) for state in _states)
     except AssertionError as error:
         return [f"the operation failed: {error}"], 0
-    is_small = OPERATIONS[name].is_small and _states[0].setup.direction != "tail"  # It waits for the whole tail.
-    return compare_costs(small, large, _states[1].size, is_small=is_small), large.longest_turn
+    setup, size = _states[1].setup, _states[1].size
+    growth = 1 if OPERATIONS[name].is_small and "tail" not in setup.directions else FACTOR  # It waits for the tail.
+    if "readers" in setup.directions:  # Each of them must learn of each message that is stored or removed.
+        growth *= FACTOR
+    return [*compare_costs(small, large, size, growth), *check_pages(small, large, setup, size)], large.longest_turn
 
 
 def _profile_turn(name: str, turn: int) -> str:
@@ -143,13 +176,26 @@ def _measure_operation(state: State, name: str) -> Cost:
     return cost
 
 
-def compare_costs(small: Cost, large: Cost, size: int, *, is_small: bool) -> list[str]:
-    """Describe each cost that has grown more than it may. ``size`` is that of the larger state."""
+def compare_costs(small: Cost, large: Cost, size: int, growth: int) -> list[str]:
+    """Describe each cost that has grown more than it may. The total work may grow by the factor ``growth``.
+
+    ``size`` is that of the larger state.
+    """
     slack, findings = size, []
     if large.longest > _NOISE * small.longest + slack:
         findings.append(f"{_LONGEST} from {small.longest} to {large.longest} lines")
     if large.memory > _NOISE * small.memory + _TABLE_ENTRY * size + _COPIES * large.largest_message:
         findings.append(f"the memory of a turn grew from {small.memory} to {large.memory} bytes")
-    if large.total > _NOISE * (1 if is_small else FACTOR) * small.total + slack:
+    if large.total > _NOISE * growth * small.total + slack:
         findings.append(f"the total work grew from {small.total} to {large.total} lines")
+    return findings
+
+
+def check_pages(small: Cost, large: Cost, setup: Setup, size: int) -> list[str]:
+    """Describe an excess of index pages. The smaller state nearly fits into the cache, so totals are not compared."""
+    pages, findings = setup.replicas * len(setup.directions) * size // _SIZES.page_rows, []
+    if large.pages > _PASSES * pages:
+        findings.append(f"{large.pages} index pages were loaded or written, although there are only about {pages}")
+    if large.most_pages > _NOISE * small.most_pages + _PAGES_PER_TURN:
+        findings.append(f"the index pages of a turn grew from {small.most_pages} to {large.most_pages}")
     return findings

@@ -13,7 +13,7 @@ from typing import Final
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import headers
-from tests.growth.states import ACK_WAIT, DUPLICATE_WINDOW, State, header
+from tests.growth.states import ACK_WAIT, DUPLICATE_WINDOW, FILTER_SHARE, FILTERED, State, header, list_keys
 
 Action = Callable[[State], object]
 
@@ -27,6 +27,7 @@ class Operation:
     is_small: bool = False
     needs_cluster: bool = False
     needs_limits: bool = False
+    needs_direction: str = ""
 
 
 def _request(endpoint: str, body: object = None) -> Action:
@@ -152,7 +153,7 @@ def _ack_oldest(state: State) -> None:
 
 def _scale_down_others(state: State) -> None:
     """Give the other streams one replica, so that their servers must report their sizes and consumers."""
-    for name in [f"T{number}" for number in range(state.size // 15) if state.setup.direction == "streams"]:
+    for name in [f"T{number}" for number in range(state.size // 15) if "streams" in state.setup.directions]:
         state.require(f"STREAM.UPDATE.{name}", state.require(f"STREAM.INFO.{name}")["config"] | {"num_replicas": 1})
 
 
@@ -191,9 +192,32 @@ def _keep_writing(state: State) -> None:
     state.net.heal()
     state.publish(("s.new.x", b"", bytes(1024)) for _ in range(state.size // 3))
     # Consumers make a checkpoint large, and one that is due waits some turns for its pages.
-    for _ in range(state.size // 3 if state.setup.direction in ("consumers", "pending") else 0):
+    has_consumers = {"consumers", "filters", "readers", "pending"} & {*state.setup.directions}
+    for _ in range(state.size // 3 if has_consumers else 0):
         state.client.pub("s.new.x", bytes(2048))
         state.net.run(MILLISECOND // 10)
+
+
+def _update_keys(state: State) -> None:
+    state.net.heal()
+    state.publish((subject, b"", b"new") for subject in list_keys(state, 2))
+    _publish("s.many.0")(state)
+
+
+def _get_keys(state: State) -> None:
+    for subject in list_keys(state, 2):
+        state.await_answer(state.client.ask(f"$JS.API.DIRECT.GET.S.{subject}"))
+
+
+def _watch_key_updates(state: State) -> None:
+    """Update every key while the consumers with many filters wait for messages."""
+    state.client.messages = []
+    for number in range(FILTERED):
+        state.client.pub(f"$JS.API.CONSUMER.MSG.NEXT.S.F{number}", b"%d" % state.size, "inbox")
+    _update_keys(state)
+    state.run_until(
+        lambda: sum(each.payload == b"new" for each in state.client.messages) >= FILTERED * (state.size // FILTER_SHARE)
+    )
 
 
 def _change_leader(state: State) -> None:
@@ -300,6 +324,12 @@ OPERATIONS: Final = {
     "publish, atomic batch": Operation(_publish_atomic_batch),
     "publish, atomic batch with an expected wildcard": Operation(_commit_batch_expecting_wildcard),
     "publish, fast batch": Operation(_publish_fast_batch, is_small=True),
+    "publish, every key": Operation(_update_keys, needs_direction="keys"),
+    "publish, every key with waiting pulls": Operation(_watch_key_updates, needs_direction="filters"),
+    "direct get, every key": Operation(_get_keys, needs_direction="keys"),
+    "pull, many filters": Operation(
+        lambda state: state.pull("F0", state.size // FILTER_SHARE), _update_keys, needs_direction="filters"
+    ),
     "pull, one": Operation(lambda state: state.pull("EACH", 1), is_small=True),
     "pull, everything": Operation(_pull_everything(), _NEW),
     "pull, max_bytes": Operation(_pull_everything(max_bytes=1 << 40), _NEW),

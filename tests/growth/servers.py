@@ -12,6 +12,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final
+from unittest.mock import patch
 
 import refjs.core
 from refjs.core.broker.broker import Broker
@@ -21,8 +22,11 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.timers import FAR
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.storage.memory import MemoryDisk
+from refjs.core.stream import message_index, page_encoding
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import Nanos
+from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
+from tests.growth.settings import Settings
 from tests.support.cluster_net import ClusterNet
 
 _CORE: Final = str(Path(refjs.core.__file__).parent)
@@ -38,6 +42,10 @@ class Cost:
     """The most bytes that one turn had allocated at once."""
     largest_message: int = 0
     """The size of the largest message for a client. A message cannot be sent in parts."""
+    pages: int = 0
+    """The index pages that were loaded or written. Built-in functions do most of that work."""
+    most_pages: int = 0
+    """The most pages of one turn."""
     longest_turn: int = 0
     """The number of the longest turn since the servers were started."""
 
@@ -55,7 +63,7 @@ class _Standalone:
 class Servers(ClusterNet):
     """A standalone server or a cluster. Inside ``measure``, every turn of every server is added to a ``Cost``."""
 
-    def __init__(self, count: int, limits: TurnLimits, sizes: Sizes, compact_entries: int) -> None:
+    def __init__(self, count: int, limits: TurnLimits, sizes: Sizes, compact_entries: int, settings: Settings) -> None:
         self._cost: Cost | None = None
         self._limits = limits
         # A cache without room counts the calls of a function that does nothing. Both are written in C, which makes the
@@ -68,7 +76,13 @@ class Servers(ClusterNet):
         self._spare = 0
         """The bytes that the files have reserved beyond their contents in this turn. A real disk needs no memory."""
         super().__init__(
-            count, turn=limits, sizes=sizes, compact_entries=compact_entries, retain_entries=compact_entries // 8
+            count,
+            turn=limits,
+            sizes=sizes,
+            compact_entries=compact_entries,
+            retain_entries=compact_entries // 8,
+            keys=ConfiguredKeys(CHACHA, "key") if settings.is_encrypted else None,
+            broker_options=settings.options,
         )
         for disk in self.disks.values():
             disk.append = partial(self._append_to_file, disk)  # type: ignore[method-assign]
@@ -81,8 +95,8 @@ class Servers(ClusterNet):
     def _create_node(self, name: str) -> Any:  # noqa: ANN401 - a node or a broker
         if len(self.names) > 1:
             return super()._create_node(name)
-        options = BrokerOptions(turn=self._limits, sizes=self._sizes)
-        return _Standalone(Broker(options, now=self.now, seed=1, disk=self.disks[name]))
+        options = BrokerOptions(turn=self._limits, sizes=self._sizes, **self._broker_options)
+        return _Standalone(Broker(options, now=self.now, seed=1, disk=self.disks[name], keys=self.keys))
 
     @contextmanager
     def measure(self) -> Iterator[Cost]:
@@ -94,11 +108,20 @@ class Servers(ClusterNet):
             content = bytes(file)
             file.clear()
             file.extend(content)
+        decode, encode = (
+            partial(self._count_page, each) for each in (page_encoding.decode_page, page_encoding.encode_page)
+        )
         try:
-            yield self._cost
+            with patch.multiple(message_index, decode_page=decode, encode_page=encode):
+                yield self._cost
         finally:
             tracemalloc.stop()
             self._cost = None
+
+    def _count_page(self, convert: Callable[..., object], *arguments: object, **options: object) -> object:
+        assert self._cost is not None
+        self._cost.pages += 1
+        return convert(*arguments, **options)
 
     def step(self, name: str, event: NodeEvent) -> None:
         self._turns += 1
@@ -116,7 +139,9 @@ class Servers(ClusterNet):
         self._counter.cache_clear()
         tracemalloc.reset_peak()
         before, self._spare = tracemalloc.get_traced_memory()[0], 0
+        pages = cost.pages
         effects = self._trace_turn(name, event, self._counter)
+        cost.most_pages = max(cost.most_pages, cost.pages - pages)
         cost.memory = max(cost.memory, tracemalloc.get_traced_memory()[1] - before - self._spare)
         work = self._counter.cache_info().misses
         cost.total += work

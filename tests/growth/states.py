@@ -1,4 +1,4 @@
-"""States that are large in one direction.
+"""States that are large in one or two directions.
 
 Every state has the stream ``S`` with the consumers ``EACH`` and ``ALL``, which are named after their ack policies. Its
 first message is on ``s.first.x``, and its last one is on ``s.last.x``.
@@ -7,6 +7,7 @@ first message is on ``s.first.x``, and its last one is on ``s.last.x``.
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
@@ -17,39 +18,53 @@ from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from tests.growth.servers import Servers
+from tests.growth.settings import SETTINGS
 
 ACK_WAIT: Final = 20 * SECOND
 DUPLICATE_WINDOW: Final = 15 * SECOND
 BODY_SIZE: Final = 16 << 10
 _PER_READ: Final = 20
+FILTERED: Final = 3
+"""The number of consumers in the direction ``filters``."""
+FILTER_SHARE: Final = 10
+"""Each of them has one filter for this many keys."""
 
 
 @dataclass(frozen=True)
 class Setup:
-    """The direction in which a state is large, and the kind of its stream."""
+    """The directions in which a state is large, the kind of its stream, and the name of the server's settings."""
 
-    direction: str
+    directions: tuple[str, ...]
     replicas: int = 1
     storage: str = "file"
     retention: str = "limits"
+    settings: str = "defaults"
+
+    def __str__(self) -> str:
+        return f"{' and '.join(self.directions)} | R{self.replicas} {self.storage} {self.retention} | {self.settings}"
 
 
 class State:
-    """Running servers with a client. ``size`` is the number of things in the direction of the ``setup``."""
+    """Running servers with a client. ``size`` is the number of things in each direction of the ``setup``."""
 
     def __init__(self, setup: Setup, size: int, limits: TurnLimits, sizes: Sizes, compact_entries: int) -> None:
         self.setup, self.size = setup, size
-        self.net = Servers(setup.replicas, limits, sizes, compact_entries)
+        settings = SETTINGS[setup.settings]
+        self.net = Servers(setup.replicas, limits, sizes, compact_entries, settings)
         if setup.replicas > 1:
             self.net.elect()
             self.net.run(2 * SECOND)
         self.client = self.net.connect("n1")
+        if settings.watched:
+            self.net.connect("n1").sub(settings.watched)
         self.config = {
             "name": "S", "subjects": ["s.>"], "storage": setup.storage, "retention": setup.retention,
             "num_replicas": setup.replicas, "duplicate_window": DUPLICATE_WINDOW, "allow_direct": True,
             "allow_rollup_hdrs": True, "allow_atomic": True, "allow_batched": True,
-            "allow_msg_ttl": setup.direction == "ttls",
+            "allow_msg_ttl": "ttls" in setup.directions, "max_consumers": 1_000_000, **settings.stream,
         }  # fmt: skip
+        if "keys" in setup.directions:
+            self.config["max_msgs_per_subject"] = 1
         self.require("STREAM.CREATE.S", self.config)
         if setup.replicas > 1:
             self.net.crown("n1", "S")
@@ -57,7 +72,8 @@ class State:
         for name, policy in (("EACH", "explicit"), ("ALL", "all")):
             self.add_consumer(name, ack_policy=policy)
         self.publish([("s.first.x", b"", b"first")])
-        DIRECTIONS[setup.direction](self)
+        for direction in setup.directions:
+            DIRECTIONS[direction](self)
         self.publish([("s.last.x", b"", b"last")])
         self.net.run(10 * MILLISECOND)
 
@@ -139,6 +155,37 @@ def _add_subjects(state: State) -> None:
     state.publish((subject, b"", b"m") for subject in [*subjects, *subjects[::4]])
 
 
+def list_keys(state: State, seed: int) -> list[str]:
+    """Return the subjects of the direction ``keys`` in a random order, in which neighbours lie far apart."""
+    return random.Random(seed).sample([f"s.key.{number}" for number in range(state.size)], state.size)
+
+
+def _add_keys(state: State) -> None:
+    """Fill a bucket, which keeps one message for each subject."""
+    state.publish((subject, b"", b"m") for subject in list_keys(state, 0))
+
+
+def _add_filters(state: State) -> None:
+    """Give a few consumers many filters each, which name keys."""
+    keys, count = list_keys(state, 1), state.size // FILTER_SHARE
+    for number in range(FILTERED):
+        state.add_consumer(f"F{number}", filter_subjects=keys[number * count : (number + 1) * count])
+
+
+def _add_readers(state: State) -> None:
+    """Add consumers that all want every message."""
+    for number in range(state.size // 15):
+        state.add_consumer(f"R{number}", **({"filter_subject": "s.>"} if number % 2 else {}))
+
+
+def _add_subscriptions(state: State) -> None:
+    """Connect clients whose subscriptions match no message of the stream."""
+    for number in range(state.size // 10):
+        client = state.net.connect("n1")
+        for subject in (f"other.{number}", f"other.{number}.*", f"*.other.{number}"):
+            client.sub(subject)
+
+
 def _add_ids(state: State) -> None:
     state.publish(("s.many.0", header("Nats-Msg-Id", number), b"m") for number in range(state.size))
 
@@ -173,13 +220,18 @@ def _add_uncommitted_tail(state: State) -> None:
 
 
 DIRECTIONS: Final[dict[str, Callable[[State], None]]] = {
+    "consumers": _add_consumers,
+    "filters": _add_filters,
+    "readers": _add_readers,
+    "subscriptions": _add_subscriptions,
     "messages": _add_messages,
+    "keys": _add_keys,
     "bytes": _add_bytes,
     "subjects": _add_subjects,
     "ids": _add_ids,
     "ttls": _add_ttls,
-    "consumers": _add_consumers,
     "pending": _add_pending,
     "streams": _add_streams,
     "tail": _add_uncommitted_tail,
 }
+"""The directions, in the order in which a state is built."""

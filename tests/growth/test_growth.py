@@ -1,15 +1,14 @@
-"""No turn grows with the state. ``python -m tests.growth`` judges every case, and these tests a few."""
+"""No turn grows with the state. ``python -m tests.growth`` draws from all cases, and these tests judge a few."""
 
 from __future__ import annotations
 
-import random
 from typing import Final
 
 import pytest
 
 from refjs.core.subject.index import SubjectTree
 from refjs.support.core_build import COMPILED
-from tests.growth.judge import judge_cases, list_cases
+from tests.growth.judge import draw_cases, judge_cases
 from tests.growth.states import Setup
 
 pytestmark = [
@@ -18,25 +17,25 @@ pytestmark = [
 ]
 
 _FORMER_FAULTS: Final = {
-    Setup("bytes"): ["pull, everything", "direct get, batch"],
-    Setup("pending", retention="interest"): [
+    Setup(("bytes",)): ["pull, everything", "direct get, batch"],
+    Setup(("pending",), retention="interest"): [
         "consumer delete",
         "ack all",
         "ack, oldest in progress",
         "consumer update, ack_wait",
     ],
-    Setup("consumers"): ["stream delete, waiting pulls"],
-    Setup("consumers", replicas=3): ["step down"],
-    Setup("streams", replicas=3): ["account info", "meta step down"],
-    Setup("subjects"): [
+    Setup(("consumers",)): ["stream delete, waiting pulls"],
+    Setup(("consumers",), replicas=3): ["step down"],
+    Setup(("streams",), replicas=3): ["account info", "meta step down"],
+    Setup(("subjects",)): [
         "consumer create, last_per_subject",
         "stream info, some subjects",
         "checkpoint",
         "message erase",
         "publish, atomic batch with an expected wildcard",
     ],
-    Setup("tail", replicas=3): ["checkpoint"],
-    Setup("messages", replicas=3): ["publish, rollup all"],
+    Setup(("tail",), replicas=3): ["checkpoint"],
+    Setup(("messages",), replicas=3): ["publish, rollup all"],
 }
 
 
@@ -45,7 +44,7 @@ def _list_findings(setup: Setup, operations: list[str]) -> list[str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("setup", _FORMER_FAULTS, ids=lambda setup: setup.direction)
+@pytest.mark.parametrize("setup", _FORMER_FAULTS, ids=lambda setup: "-".join(setup.directions))
 def test_operation_that_once_stalled_the_server_does_not_grow(setup: Setup) -> None:
     """Each of these once had a turn whose work or memory was proportional to the state."""
     assert _list_findings(setup, _FORMER_FAULTS[setup]) == []
@@ -55,8 +54,8 @@ def test_operation_that_once_stalled_the_server_does_not_grow(setup: Setup) -> N
 @pytest.mark.parametrize("seed", range(60))
 def test_drawn_case_does_not_grow(seed: int) -> None:
     """A sample of all cases."""
-    case = random.Random(seed).choice(list_cases())
-    assert _list_findings(case.setup, [case.operation]) == []
+    ((setup, operations),) = draw_cases(seed, 1, 1)
+    assert _list_findings(setup, operations) == []
 
 
 @pytest.mark.long
@@ -65,6 +64,6 @@ def test_judge_finds_a_scan_without_steps(monkeypatch: pytest.MonkeyPatch) -> No
     scan = SubjectTree.scan
     monkeypatch.setattr(SubjectTree, "scan", lambda tree, pattern, _size: scan(tree, pattern, 1 << 30))
 
-    (finding,) = _list_findings(Setup("subjects", storage="memory"), ["stream info, some subjects"])
+    (finding,) = _list_findings(Setup(("subjects",), storage="memory"), ["stream info, some subjects"])
 
     assert "the longest turn grew" in finding

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
@@ -167,6 +168,7 @@ class ClusterNet(VirtualCluster):
         turn: TurnLimits | None = None,
         sizes: Sizes = DEFAULT_SIZES,
         outside: Callable[[str], ExternalServices] | None = None,
+        broker_options: dict[str, Any] | None = None,
     ) -> None:
         """Start ``size`` servers, with their election timeouts and heartbeat interval divided by ``haste``.
 
@@ -175,6 +177,7 @@ class ClusterNet(VirtualCluster):
         self._outside = outside
         """Returns the JWT store and the keys of a starting server. With it, servers also verify signatures."""
         self._joins = joins
+        self._broker_options = broker_options or {}
         self._newcomers: list[str] = []
         self._turn = turn or TurnLimits()
         self._sizes = sizes
@@ -220,6 +223,7 @@ class ClusterNet(VirtualCluster):
             sizes=self._sizes,
             bounds=self.bounds.get(name, JetStreamBounds()),
         )
+        options = replace(options, **self._broker_options)
         cluster = ClusterOptions(
             me,
             [ServerId(each) for each in self.names if each not in self._newcomers],
