@@ -34,6 +34,8 @@ _FORMER_FAULTS: Final = {
         "message erase",
         "publish, atomic batch with an expected wildcard",
     ],
+    Setup(("keys",)): ["publish, every key", "direct get, every key"],
+    Setup(("filters", "keys"), storage="memory"): ["publish, every key with waiting pulls", "pull, many filters"],
     Setup(("tail",), replicas=3): ["checkpoint"],
     Setup(("messages",), replicas=3): ["publish, rollup all"],
 }

@@ -41,7 +41,8 @@ from refjs.core.errors.table import (
     STREAM_INVALID_CONFIG,
     ApiError,
 )
-from refjs.core.subject.grammar import ANY_REST, patterns_overlap
+from refjs.core.subject.filters import have_overlap
+from refjs.core.subject.grammar import ANY_REST
 from refjs.core.types.config import (
     NOT_IN_NAME,
     REQUIRED_LEVEL,
@@ -169,8 +170,7 @@ def _check_work_queue_filter_overlap(
         return CONSUMER_WQ_MULTIPLE_UNFILTERED
     filters = [one.encode() for one in filters_of(config)]
     theirs = [two for other in others for two in [name.encode() for name in other] or [ANY_REST]]
-    collide = any(patterns_overlap(one, two) for one in filters for two in theirs)
-    return CONSUMER_WQ_CONSUMER_NOT_UNIQUE if collide else None
+    return CONSUMER_WQ_CONSUMER_NOT_UNIQUE if have_overlap(filters, theirs) else None
 
 
 def is_same_config(one: ConsumerConfig, other: ConsumerConfig) -> bool:

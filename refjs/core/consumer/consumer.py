@@ -32,7 +32,7 @@ from refjs.core.consumer.entries import (
     Terminate,
 )
 from refjs.core.consumer.pending import PendingSet
-from refjs.core.subject.grammar import matches
+from refjs.core.subject.filters import FilterSet
 from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config, encode_config
@@ -108,6 +108,7 @@ class Consumer:
         self._encoded_config = b""
         self.created = created
         self.filters = patterns_of(config)
+        self.filter_set = FilterSet(self.filters)
         self.next_seq: Seq = start.seq
         self.first: OrderedDict[Seq, None] = OrderedDict.fromkeys(start.first)
         """The sequences from a ``last_per_subject`` consumer's initial snapshot that are not delivered yet, in
@@ -132,7 +133,7 @@ class Consumer:
 
     def wants(self, subject: Subject) -> bool:
         """Return whether ``subject`` matches the consumer's filters."""
-        return not self.filters or any(matches(pattern, subject) for pattern in self.filters)
+        return not self.filters or self.filter_set.matches(subject)
 
     def stored(self, message: StoredMessage) -> None:
         """Count a newly stored message that matches the consumer's filters."""
@@ -481,6 +482,7 @@ class Consumer:
         """Apply a new configuration, and shift each ack deadline by the change in the ack wait (CON-CFG-034)."""
         old, self.config, self._encoded_config = self.config, config, b""
         self.filters = patterns_of(config)
+        self.filter_set = FilterSet(self.filters)
         self.revision += 1
         for seq, pending in self.pending.items():
             count = self.deliveries.get(seq, 1)

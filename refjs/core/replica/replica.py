@@ -691,6 +691,8 @@ class Replica:
 
     def encode_ahead(self) -> Steps[None]:
         """Do the part of ``index`` that grows with the subjects, the message IDs and the consumers' deliveries."""
+        if self.stream.store.pages is not None:
+            yield from self.stream.store.pages.write_excess_pages()
         self.encoded = self.encoded or (yield from self._encode_parts())
 
     def _encode_parts(self) -> Steps[tuple[bytes, bytes, bytes]]:

@@ -3,7 +3,8 @@
 An index row holds the location and size of the message body, the timestamp, and the numeric ID of the subject. An index
 row also holds the sequences of the previous and next messages on the same subject.
 
-An index page holds the rows of ``page_rows`` sequences in one byte array. Only a few index pages stay in memory.
+An index page holds the rows of ``page_rows`` sequences in one byte array. Only a few index pages stay in memory,
+unless the stream has many subjects.
 The index pages that are not in memory are stored in the same files as the message bodies, and are read back on demand.
 Each index page is written to disk twice, and a checkpoint puts the second copy into another file than the first. If
 both copies are lost, ``stream.index_rebuild`` finds the messages in their records.
@@ -31,6 +32,7 @@ from refjs.core.storage.disk import Unreadable
 from refjs.core.storage.records import OVERHEAD
 from refjs.core.stream.page_encoding import decode_page, encode_page
 from refjs.core.types.message import StoredMessage
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq
 
 VERSION: Final = 4
@@ -45,6 +47,8 @@ _EVICTED_SHARE: Final = 8
 """When a modified page is evicted, the modified pages in this oldest fraction of the cache are written with it."""
 _GROWTH_MAX: Final = 64
 """The factor by which the cache of pages may grow during a restore."""
+_ROWS_PER_SUBJECT: Final = 4
+"""The cache may also grow by this many rows for each subject. They need less memory than the subject itself."""
 _SEPARATED_MAX: Final = 8 << 20
 """The maximum number of bytes of second copies that one checkpoint moves, which limits the cost after a migration."""
 UNKNOWN: Final = -1
@@ -105,11 +109,13 @@ class _Page:
         "rows",
         "size",
         "twin",
+        "was_read_back",
     )
 
     def __init__(self) -> None:
         self.rows = bytearray()
         self.is_loaded = True
+        self.was_read_back = False
         self.is_saved = False
         """Whether the newest checkpoint refers to the copies of this page."""
         self.changes = _FEW_CHANGES
@@ -161,6 +167,8 @@ class MessageIndex:
         A restore links each message to the previous one on its subject. With many subjects, nearly every message would
         otherwise read and rewrite a page.
         """
+        self.subject_count = 0
+        """The number of the stream's subjects when messages were last moved to disk."""
         self._pages: dict[int, _Page] = {}
         self._loaded: dict[int, _Page] = {}
         self.count = 0
@@ -483,15 +491,25 @@ class MessageIndex:
             page.is_loaded = True
             if self.may_grow_cache:
                 self._loaded_max = min(self._loaded_max + 1, _GROWTH_MAX * self._body_store.sizes.cached_pages)
+            elif page.was_read_back and self._loaded_max < self._compute_cache_limit():
+                self._loaded_max += 1
+            page.was_read_back = True
             self._cache_page(number, page)
         return page.rows
 
+    def _compute_cache_limit(self) -> int:
+        """Return the size to which the cache grows if pages are read back repeatedly.
+
+        The keys of a bucket are used in any order. With a small cache, each use would load and rewrite a whole page.
+        """
+        return self._body_store.sizes.cached_pages + _ROWS_PER_SUBJECT * self.subject_count // self.page_rows
+
     def shrink_cache(self) -> bool:
-        """Move a cache that has grown one step towards its usual size, and return whether more steps are needed."""
-        sizes = self._body_store.sizes
-        if self.may_grow_cache or self._loaded_max == sizes.cached_pages:
+        """Move a cache that exceeds its limit one step towards it, and return whether more steps are needed."""
+        limit = self._compute_cache_limit()
+        if self.may_grow_cache or self._loaded_max <= limit:
             return False
-        self._loaded_max = max(self._loaded_max - sizes.count_pages_per_step(), sizes.cached_pages)
+        self._loaded_max = max(self._loaded_max - self._body_store.sizes.count_pages_per_step(), limit)
         while len(self._loaded) > self._loaded_max:
             self._unload_page(self._loaded.pop(next(iter(self._loaded))))
         return True
@@ -598,6 +616,13 @@ class MessageIndex:
             return False
         self._write_pages(changed[:most])
         return True
+
+    def write_excess_pages(self) -> Steps[None]:
+        """Write modified pages, until no more are left than a cache that has not grown can have."""
+        sizes = self._body_store.sizes
+        while len(changed := [page for page in self._loaded.values() if page.changes]) > sizes.cached_pages:
+            self._write_pages(changed[: sizes.count_pages_per_step()])
+            yield sizes.count_pages_per_step() * sizes.estimate_page_cost()
 
     def save_all(self) -> None:
         """Write the first copy of every modified index page to disk, as the first step of a checkpoint."""

@@ -54,6 +54,7 @@ def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
             chain = store.subjects.get(message.subject)
             assert chain is not None
         numbers.append(chain.number)
+    pages.subject_count = len(store.subjects.values)
     pages.append_messages(leaving, numbers)
     kept = cached.copy() if keep else {}  # A caller may still be iterating over the old dict.
     for message in leaving if keep else ():
@@ -159,6 +160,7 @@ def read_index(store: MessageStore, reader: Reader, *, derives: bool = False) ->
     if pages.count and store.last_seq - pages.end > store.gaps.long_gap:
         store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
     _load_chains(store, _read_subject_chains(reader))
+    pages.subject_count = len(store.subjects.values)
     lost = pages.take_lost_pages()
     if lost:
         rebuild_lost_pages(store, lost, derives=derives)

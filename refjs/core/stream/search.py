@@ -10,7 +10,8 @@ from itertools import islice
 from typing import Final
 
 from refjs.core.stream.store import MessageStore, SubjectChain
-from refjs.core.subject.grammar import has_no_empty_tokens, has_wildcards, matches, matches_tokens, tokens
+from refjs.core.subject.filters import FilterSet
+from refjs.core.subject.grammar import has_no_empty_tokens, has_wildcards, matches_tokens, tokens
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
@@ -21,11 +22,13 @@ PAGE_WORK: Final = 128
 """The units of work that one call of ``search_next_page`` can take."""
 
 
-def search_next_page(store: MessageStore, patterns: list[Subject], seq: Seq) -> tuple[StoredMessage | None, Seq]:
+def search_next_page(
+    store: MessageStore, patterns: list[Subject], filters: FilterSet, seq: Seq
+) -> tuple[StoredMessage | None, Seq]:
     """Look for the first message at or after ``seq`` that matches one of ``patterns``, in about one index page.
 
     Without a message, the result has the sequence at which to continue, which is beyond the last one if there is no
-    match. An empty list of patterns matches every subject.
+    match. An empty list of patterns matches every subject. ``filters`` holds the same patterns.
     """
     end = store.last_seq + 1
     if not patterns:
@@ -35,9 +38,9 @@ def search_next_page(store: MessageStore, patterns: list[Subject], seq: Seq) -> 
     beginning = literal_prefix(patterns[0]) if len(patterns) == 1 else b""
 
     def is_wanted(subject: Subject) -> bool:
-        return subject.startswith(beginning) and any(matches(pattern, subject) for pattern in patterns)
+        return subject.startswith(beginning) and filters.matches(subject)
 
-    if seq > store.first_seq:
+    if seq > store.first_seq or len(patterns) > _FEW_CHUNKS:
         return search_messages(store, is_wanted, seq)
     first = store.first()
     if first is None or is_wanted(first.subject):
@@ -56,8 +59,9 @@ def search_next_page(store: MessageStore, patterns: list[Subject], seq: Seq) -> 
 
 def find_next_message(store: MessageStore, patterns: list[Subject], seq: Seq) -> Steps[StoredMessage | None]:
     """Return the first message at or after ``seq`` that matches one of ``patterns``, or of all if there is none."""
+    filters = FilterSet(patterns)
     while True:
-        message, seq = search_next_page(store, patterns, seq)
+        message, seq = search_next_page(store, patterns, filters, seq)
         if message is not None or seq > store.last_seq:
             return message
         yield PAGE_WORK

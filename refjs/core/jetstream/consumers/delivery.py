@@ -98,7 +98,7 @@ class Changes:
         """Return whether a pull request or matching message has arrived, or a delivery may be unblocked."""
         if self.request_joined or self.retry:
             return True
-        message, unsearched = search_next_page(store, consumer.filters, self.last_seq + 1)
+        message, unsearched = search_next_page(store, consumer.filters, consumer.filter_set, self.last_seq + 1)
         return message is not None or (unsearched <= store.last_seq and consumer.num_pending > 0)
 
 

@@ -301,7 +301,8 @@ class DeliveryOrder:
         if self.consumer.num_pending <= self._new:
             self.scanned = store.last_seq
             return None
-        message, end = search_next_page(store, self.consumer.filters, end if start <= self._seq < end else self._seq)
+        consumer, seq = self.consumer, end if start <= self._seq < end else self._seq
+        message, end = search_next_page(store, consumer.filters, consumer.filter_set, seq)
         self.scanned = (end if message is None else message.seq) - 1
         if message is None and end <= store.last_seq:
             self.is_searching, self.unmatched = True, (self._seq, end)
